@@ -2855,6 +2855,10 @@ paths:
       description: "Permission: topic owner, or any grant on it."
       parameters:
         - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - name: changes
+          in: query
+          description: "After the first table, send only the routes that have changed"
+          schema: { type: boolean }
         - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
@@ -5566,7 +5570,7 @@ components:
       type: object
       properties:
         index: { type: integer, format: int64, minimum: 0 }
-        op: { type: string, enum: [put, delete] }
+        op: { type: string, enum: [put, patch, delete] }
         record: { $ref: "#/components/schemas/topic_routes" }
       required: [op, index]
     routes_event:

@@ -24,9 +24,10 @@ static void on_admitted_finished(void *arg)
 		wake_signal(&r->lane.wake);
 }
 
-static void list_decisions(void *arg, const struct svc_decision_query *q, struct json_writer *w)
+static void list_decisions(void *arg, const struct svc_decision_query *q, struct svc_list_cursor *cursor,
+                           struct buf *out)
 {
-	decisions_list(((struct control *)arg)->shared.decisions, q, w);
+	decisions_list(((struct control *)arg)->shared.decisions, q, cursor, out);
 }
 
 static bool get_decision(void *arg, struct str id, struct json_writer *w)
@@ -34,10 +35,10 @@ static bool get_decision(void *arg, struct str id, struct json_writer *w)
 	return decisions_get(((struct control *)arg)->shared.decisions, id, w);
 }
 
-static bool last_word(void *arg, enum policy_kind kind, struct str topic, int64_t partition, raft_index applied,
-                      struct svc_last_word *out)
+static bool last_word(void *arg, enum policy_kind kind, struct svc_decision_search *search, uint32_t partition,
+                      raft_index applied, struct svc_last_word *out)
 {
-	return decisions_find_latest(((struct control *)arg)->shared.decisions, kind, topic, partition, applied, out);
+	return decisions_find_latest(((struct control *)arg)->shared.decisions, kind, search, partition, applied, out);
 }
 
 static size_t list_faults(void *arg, struct svc_policy_fault out[SVC_POLICY_FAULTS_MAX])

@@ -9,7 +9,7 @@
 
 bool svc_op_is_urgent(enum svc_op op)
 {
-	return svc_ops[op].write && svc_ops[op].write->urgent;
+	return op == SVC_HEALTHZ || op == SVC_READYZ || (svc_ops[op].write && svc_ops[op].write->urgent);
 }
 
 bool svc_has_backlog(const struct svc *s)

@@ -88,6 +88,10 @@ static void on_read_index(struct svc_task *t, enum svc_wake why)
 		svc_ops[t->rq.op].task(t);
 		return;
 	}
+	if (svc_ops[t->rq.op].flags & OP_STEPS) {
+		svc_read_in_steps(t);
+		return;
+	}
 	svc_read_answer(t->svc, &t->rq, &a);
 	if (svc_ops[t->rq.op].flags & OP_CONFIRM && a.status >= 500 && strcmp(a.code, "not_confirmed") != 0)
 		svc_fail_not_confirmed(&a, t->rq.op, "the leader could not read its state");

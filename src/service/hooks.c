@@ -81,10 +81,10 @@ void svc_control_put_metrics(struct buf *out)
 		control.put_metrics(control.arg, out);
 }
 
-void svc_control_decisions(const struct svc_decision_query *q, struct json_writer *w)
+void svc_control_decisions(const struct svc_decision_query *q, struct svc_list_cursor *cursor, struct buf *out)
 {
 	if (control.decisions)
-		control.decisions(control.arg, q, w);
+		control.decisions(control.arg, q, cursor, out);
 }
 
 bool svc_control_decision(struct str id, struct json_writer *w)
@@ -92,10 +92,10 @@ bool svc_control_decision(struct str id, struct json_writer *w)
 	return control.decision && control.decision(control.arg, id, w);
 }
 
-bool svc_control_last_word(enum policy_kind kind, struct str topic, int64_t partition, raft_index applied,
-                           struct svc_last_word *out)
+bool svc_control_last_word(enum policy_kind kind, struct svc_decision_search *search, uint32_t partition,
+                           raft_index applied, struct svc_last_word *out)
 {
-	return control.last_word && control.last_word(control.arg, kind, topic, partition, applied, out);
+	return control.last_word && control.last_word(control.arg, kind, search, partition, applied, out);
 }
 
 void svc_control_placed(uint64_t decision, enum svc_intent_outcome outcome, size_t count, const char *code,

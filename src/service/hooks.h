@@ -198,6 +198,17 @@ struct svc_decision_query {
 	size_t max_intents; /* per decision; 0: all */
 };
 
+struct svc_list_cursor;
+
+/* One request's search for the decisions about a topic's partitions. The first lookup of each policy kind builds an
+ * index in the arena, so that the decisions are scanned once and not for every partition. */
+struct svc_decision_search {
+	struct str topic;
+	uint32_t partition_count;
+	struct arena *arena;
+	struct decision_index *indexes[POLICY_KIND_COUNT]; /* initially NULL */
+};
+
 /* The newest word of a policy about something. */
 struct svc_last_word {
 	char id[48]; /* of the decision */
@@ -229,10 +240,11 @@ struct svc_control_hooks {
 	void (*violations)(void *arg, struct str topic, struct violations *out);
 	void (*admitted_finished)(void *arg);                  /* an admitted write was applied or failed */
 	void (*put_sandbox)(void *arg, struct json_writer *w); /* members "globals" and "budgets" */
-	void (*decisions)(void *arg, const struct svc_decision_query *q, struct json_writer *w); /* "decisions": [] */
-	bool (*decision)(void *arg, struct str id, struct json_writer *w);                       /* an object */
-	bool (*last_word)(void *arg, enum policy_kind kind, struct str topic, int64_t partition, raft_index applied,
-	                  struct svc_last_word *out);
+	void (*decisions)(void *arg, const struct svc_decision_query *q, struct svc_list_cursor *cursor,
+	                  struct buf *out);
+	bool (*decision)(void *arg, struct str id, struct json_writer *w); /* an object */
+	bool (*last_word)(void *arg, enum policy_kind kind, struct svc_decision_search *search, uint32_t partition,
+	                  raft_index applied, struct svc_last_word *out);
 	/* What became of owners that the placer named: in an entry that was applied (at `index`), refused, or lost. */
 	void (*placed)(void *arg, uint64_t decision, enum svc_intent_outcome outcome, size_t count, const char *code,
 	               raft_index index);
@@ -262,10 +274,10 @@ void svc_control_violations(struct str topic, struct violations *out);
 void svc_control_admitted_finished(void);
 void svc_control_put_sandbox(struct json_writer *w);
 void svc_control_put_metrics(struct buf *out);
-void svc_control_decisions(const struct svc_decision_query *q, struct json_writer *w);
+void svc_control_decisions(const struct svc_decision_query *q, struct svc_list_cursor *cursor, struct buf *out);
 bool svc_control_decision(struct str id, struct json_writer *w);
-bool svc_control_last_word(enum policy_kind kind, struct str topic, int64_t partition, raft_index applied,
-                           struct svc_last_word *out);
+bool svc_control_last_word(enum policy_kind kind, struct svc_decision_search *search, uint32_t partition,
+                           raft_index applied, struct svc_last_word *out);
 void svc_control_placed(uint64_t decision, enum svc_intent_outcome outcome, size_t count, const char *code,
                         raft_index index);
 

@@ -58,6 +58,9 @@ enum svc_op_flag {
 	OP_LUA = 1 << 10,     /* the body may be text/x-lua */
 	OP_PRIVATE = 1 << 11, /* caches must not store the response */
 	OP_FORMAT = 1 << 12,  /* the response depends on X-Veena-Format */
+	/* A long read that cannot be paged. Until its handler sets a status, it is called again with the same answer
+	 * and a new transaction, and other requests run in between. */
+	OP_STEPS = 1 << 13,
 };
 
 enum svc_param_type { SVC_PARAM_TEXT, SVC_PARAM_NUMBER, SVC_PARAM_FLAG, SVC_PARAM_PAIR };

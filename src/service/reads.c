@@ -5,6 +5,7 @@
 #include "fsm/changes/changes.h"
 #include "model/records.h"
 #include "service/auth/auth.h"
+#include "service/backlog.h"
 #include "service/reads.h"
 
 static void fail_not_ready(struct svc_answer *a, const char *why)
@@ -81,4 +82,32 @@ void svc_read_answer(struct svc *s, const struct svc_request *rq, struct svc_ans
 		svc_fail(a, 503, "not_ready", NULL, "this node cannot read its replica; try another node");
 	}
 	svc_etag_check_read(rq, a);
+}
+
+static void free_partial_answer(struct svc_task *t)
+{
+	buf_fini(&((struct svc_answer *)t->data)->body);
+}
+
+static void read_step(struct svc_task *t, enum svc_wake why)
+{
+	struct svc_answer *partial = t->data;
+
+	svc_read_answer(t->svc, &t->rq, partial);
+	if (partial->status == 0) {
+		svc_backlog_add(t, why, false); /* It goes after the requests that already wait. */
+		return;
+	}
+	struct svc_answer a = *partial; /* Copy first: the task's arena is freed before the response is sent. */
+
+	t->cleanup = NULL;
+	svc_task_answer(t, &a);
+}
+
+void svc_read_in_steps(struct svc_task *t)
+{
+	t->data = arena_zalloc(&t->arena, sizeof(struct svc_answer));
+	t->cleanup = free_partial_answer;
+	t->resume = read_step;
+	read_step(t, SVC_WAKE_REACHED);
 }

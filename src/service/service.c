@@ -82,6 +82,7 @@ struct svc *svc_new(struct svc_shared *sh, size_t slots, struct wake *wake)
 	s->completions = queue_new(slots, sizeof(struct node_completion), wake);
 	s->asked = queue_new(slots, sizeof(struct node_completion), wake);
 	fsm_reader_init(&s->reader, sh->fsm);
+	svc_member_waits_init(&s->member_waits, sh->fsm);
 	if (sh->auth)
 		s->known = auth_known_new(sh->auth);
 	s->watcher.wake = wake;
@@ -108,6 +109,7 @@ void svc_free(struct svc *s)
 	/* Whoever lets a name go from here on finds nobody to wake. */
 	s->shared->wakes[s->number] = NULL;
 	fsm_reader_fini(&s->reader);
+	svc_member_waits_fini(&s->member_waits);
 	auth_known_free(s->known);
 	explicit_bzero(s->seed.password, sizeof(s->seed.password));
 	queue_free(s->completions);
@@ -220,7 +222,8 @@ static bool is_plain_read(const struct svc *s, const struct svc_request *rq)
 {
 	const struct svc_operation *op = &svc_ops[rq->op];
 
-	return op->read && !(op->flags & OP_CONFIRM) && !rq->strong && rq->min_index <= svc_applied_index(s);
+	return op->read && !(op->flags & (OP_CONFIRM | OP_STEPS)) && !rq->strong &&
+	       rq->min_index <= svc_applied_index(s);
 }
 
 static void start_task(struct svc_task *t, enum svc_wake why)

@@ -105,6 +105,7 @@ struct svc_request {
 	raft_index since;      /* entries of the log, or changes, behind this one */
 	uint32_t domains;      /* of a watch: bit per enum fsm_domain; 0: none named */
 	bool initial;          /* of a watch: the state first */
+	bool only_changes;     /* of a watch of routes: patches after the first table */
 	struct str topics_of;  /* of a watch: only this member's topics */
 	raft_index seen_index; /* the highest index that a broker has acted on */
 	struct str cluster;    /* id that this cluster must have */
@@ -116,6 +117,12 @@ struct svc_request {
 };
 
 #define SVC_ETAG_SIZE 36 /* two numbers of 16 hex digits, '-', quotes, NUL */
+
+/* How far a list that is written in steps has got. It starts zeroed. */
+struct svc_list_cursor {
+	uint64_t position; /* where the next step continues; 0 once the list is complete */
+	uint64_t listed;
+};
 
 struct svc_answer {
 	int status;                /* HTTP's number */
@@ -129,7 +136,8 @@ struct svc_answer {
 	bool replayed;          /* the first answer to a request under its key, once more */
 	bool not_applied;       /* a write that is committed and not yet applied on this node */
 	bool not_leader;        /* nothing happened; another node may be asked */
-	unsigned allowed;       /* of a 405, the http floor's: methods that the path takes */
+	struct svc_list_cursor cursor; /* see OP_STEPS */
+	unsigned allowed;              /* of a 405, the http floor's: methods that the path takes */
 };
 
 /* Called once per svc_run, on the same thread, maybe before svc_run returns. */
@@ -197,7 +205,7 @@ bool svc_prepare_sleep(struct svc *s, uint64_t *next_ms);
 /* From now on, postpone requests once a turn has run for a few milliseconds. svc_prepare_sleep ends a turn. */
 void svc_limit_turns(struct svc *s);
 bool svc_has_backlog(const struct svc *s);
-bool svc_op_is_urgent(enum svc_op op);       /* It keeps a lease alive, so overload neither delays nor rejects it. */
+bool svc_op_is_urgent(enum svc_op op);       /* Overload neither delays nor rejects heartbeats and probes. */
 size_t svc_outstanding(const struct svc *s); /* operations not yet answered */
 
 /* The node's status, copied when it moved; borrowed until the next call. `version` (may be NULL) moves when it does. */

@@ -61,18 +61,23 @@ static void unlink_waiting(struct svc_task *t)
 	t->prev = t->next = NULL;
 }
 
-static void link_waiting(struct svc_task *t, enum svc_task_state state, uint64_t timeout_ms)
+static void link_until(struct svc_task *t, enum svc_task_state state, uint64_t deadline_ms)
 {
 	struct svc *s = t->svc;
 
-	assert(t->state == SVC_TASK_RUNNING);
 	t->state = state;
-	t->deadline_ms = clock_mono_ms() + timeout_ms;
+	t->deadline_ms = deadline_ms;
 	t->prev = NULL;
 	t->next = s->waiting;
 	if (t->next)
 		t->next->prev = t;
 	s->waiting = t;
+}
+
+static void link_waiting(struct svc_task *t, enum svc_task_state state, uint64_t timeout_ms)
+{
+	assert(t->state == SVC_TASK_RUNNING);
+	link_until(t, state, clock_mono_ms() + timeout_ms);
 }
 
 static void resume(struct svc_task *t, enum svc_wake why)
@@ -139,6 +144,18 @@ void svc_task_wait_applied(struct svc_task *t, raft_index index, uint64_t timeou
 		return;
 	}
 	link_waiting(t, SVC_TASK_APPLIED, timeout_ms);
+}
+
+void svc_task_wait_member(struct svc_task *t, struct str member, uint64_t timeout_ms)
+{
+	struct svc *s = t->svc;
+
+	t->member_wait =
+	    (struct svc_member_wait){ .task = t, .member = member, .deadline_ms = clock_mono_ms() + timeout_ms };
+	if (svc_member_waits_add(&s->member_waits, &t->member_wait, fsm_reader_index(&s->reader)))
+		t->state = SVC_TASK_MEMBER;
+	else
+		svc_task_wait_applied(t, s->member_waits.index, timeout_ms);
 }
 
 void svc_task_wait_read(struct svc_task *t, uint64_t timeout_ms)
@@ -286,10 +303,18 @@ static void take_waiting(struct svc *s, uint64_t now_ms)
 	}
 }
 
+/* A change is listed a moment before it can be read, so the task goes on to wait for its index. */
+static void end_member_wait(struct svc_task *t, raft_index index)
+{
+	t->want = index;
+	link_until(t, SVC_TASK_APPLIED, t->member_wait.deadline_ms);
+}
+
 void svc_tasks_turn(struct svc *s, uint64_t now_ms)
 {
 	take_completions(s);
 	take_asked(s);
+	svc_member_waits_turn(&s->member_waits, now_ms, end_member_wait);
 	take_waiting(s, now_ms);
 	svc_backlog_turn(s);
 }
@@ -300,8 +325,13 @@ bool svc_tasks_prepare_sleep(struct svc *s, uint64_t *next_ms)
 {
 	raft_index want = s->follow ? s->follow + 1 : 0;
 	bool work = !queue_is_empty(s->completions) || !queue_is_empty(s->asked) || svc_has_backlog(s);
+	const struct svc_member_wait *member_wait = TAILQ_FIRST(&s->member_waits.by_deadline);
 
 	s->backlog.turn_ends_ns = 0;
+	if (member_wait && (want == 0 || s->member_waits.index < want))
+		want = s->member_waits.index + 1;
+	if (member_wait && member_wait->deadline_ms < *next_ms)
+		*next_ms = member_wait->deadline_ms;
 	for (const struct svc_task *t = s->waiting; t; t = t->next) {
 		if (t->state == SVC_TASK_NAME && svc_name_is_free(&s->shared->names, t->stripe))
 			work = true;

@@ -29,6 +29,7 @@
 #include "service/auth/bcrypt.h"
 #include "service/etag.h"
 #include "service/hooks.h"
+#include "service/member_waits.h"
 #include "service/name_locks.h"
 #include "service/response.h"
 #include "service/service.h"
@@ -69,6 +70,7 @@ enum svc_task_state {
 	SVC_TASK_RUNNING,   /* inside one of its steps */
 	SVC_TASK_QUEUED,    /* until the thread has time for it; see backlog.h */
 	SVC_TASK_APPLIED,   /* until this node has applied `want` */
+	SVC_TASK_MEMBER,    /* until a member changes; see member_waits.h */
 	SVC_TASK_READ,      /* until the node answers with a read index */
 	SVC_TASK_NAME,      /* until the topic's name is free */
 	SVC_TASK_ASKED,     /* until the control plane answers a question of hooks.h */
@@ -99,6 +101,7 @@ struct svc_task {
 	void (*resume)(struct svc_task *t, enum svc_wake why);
 	struct svc_task *queued_next; /* SVC_TASK_QUEUED */
 	enum svc_wake queued_why;
+	struct svc_member_wait member_wait; /* SVC_TASK_MEMBER */
 
 	struct svc_request rq; /* a copy; its texts are the caller's */
 	svc_done done;         /* one of these two is called, once */
@@ -136,6 +139,7 @@ struct svc {
 	size_t free_count;
 	size_t outstanding;
 	struct svc_task *waiting; /* those with a deadline */
+	struct svc_member_waits member_waits;
 	struct {
 		bool enabled;
 		uint64_t turn_ends_ns; /* 0 until the turn's first request */
@@ -177,6 +181,8 @@ void svc_task_release(struct svc_task *t); /* ends it without an answer */
 void svc_task_answer(struct svc_task *t, struct svc_answer *a);
 /* Each sets the state; `resume` goes on, maybe before these return. timeout_ms counts from now. */
 void svc_task_wait_applied(struct svc_task *t, raft_index index, uint64_t timeout_ms);
+/* Waits until the member may differ from what the thread's transaction shows. `member` is borrowed until then. */
+void svc_task_wait_member(struct svc_task *t, struct str member, uint64_t timeout_ms);
 void svc_task_wait_read(struct svc_task *t,
                         uint64_t timeout_ms); /* false completion: SVC_WAKE_COMPLETED with ERR_FULL */
 void svc_task_wait_name(struct svc_task *t, struct str name, uint64_t timeout_ms);

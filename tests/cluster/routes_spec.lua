@@ -46,6 +46,43 @@ describe("a topic's routes", function()
 		node:put("/v1/users/ann/grants", { grants = { { action = "consume", patterns = { "other" } } } }, 200)
 		assert.equal("forbidden", next_event().code)
 	end)
+
+	harness.case("arrive as patches that add up to the table, if the client asks for that", OPTIONS, function(c)
+		local node = c.nodes[1]
+		local ann = user(node, "ann", "consume", "t")
+		register(node, "b1")
+		register(node, "b2")
+		node:post("/v1/topics", { name = "t", partitions = 4 }, 201)
+		local watch = assert(stream.open(node, "changes=true", "/v1/topics/t/routes/watch", ann))
+		local known, ops, patched = nil, {}, {}
+		local function catch_up()
+			local response = node:get("/v1/topics/t/routes")
+			harness.eventually(10000, "the stream has the table", function()
+				for _, event in ipairs((watch:lines())) do
+					ops[event.op] = (ops[event.op] or 0) + 1
+					if event.op == "put" or event.op == "delete" then known = event.record end
+					for _, route in ipairs(event.op == "patch" and event.record.routes or {}) do
+						known.routes[route.partition + 1], patched[route.leader] = route, true
+					end
+				end
+				return (pcall(assert.same, response.status == 200 and response.json or nil, known))
+			end)
+		end
+		catch_up()
+		register(node, "b1", "127.0.0.1:2")
+		catch_up()
+		assert.same({ 1, { b1 = true } }, { ops.put, patched })
+		node:patch("/v1/topics/t", { partitions = 6 }, 200)
+		catch_up()
+		node:delete("/v1/topics/t", 204)
+		catch_up()
+		node:post("/v1/topics", { name = "t", partitions = 6 }, 201)
+		catch_up()
+		assert.same({ 3, 1 }, { ops.put, ops.delete })
+		watch:wait(9000, "progress", function(event) return event.op == "progress" end)
+		node:put("/v1/users/ann/grants", { grants = { { action = "consume", patterns = { "other" } } } }, 200)
+		watch:wait(5000, "the end", function(event) return event.code == "forbidden" end)
+	end)
 end)
 
 describe("a move", function()

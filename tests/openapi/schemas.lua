@@ -48,7 +48,7 @@ return {
 	replica = "id in_sync:bool coming?:bool replaces? leo?:uint eligible?:bool lagging?:bool best?:bool last_epoch?:uint",
 	route = "partition:uint leader addr alive:bool +serving_fault epoch:uint version:uint token?:uint",
 	topic_routes = "topic topic_id routes:route[]",
-	routes_change = "op:(put,delete) index:uint record?:topic_routes",
+	routes_change = "op:(put,patch,delete) index:uint record?:topic_routes",
 	routes_event = "routes_change|progress_event|error_event",
 	topic_assignments = "assignments:assignment[]",
 	assignment_list = "assignments:assignment[] next_page_token",

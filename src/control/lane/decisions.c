@@ -12,13 +12,15 @@
 #include "fsm/changes/changes.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
+#include "service/service.h"
 
-#define VIEW_MAX (1u << 20)    /* bytes of what one saw */
-#define ASSIGNMENT_BYTES 40    /* the least that an assignment takes in it */
-#define REPLICA_BYTES 24       /* and a replica, without its member's id */
-#define VIEWS_AT_ONCE 16       /* views written down in a row */
-#define VIEWS_PER_S 10         /* and from then on, at most */
-#define VIEW_TOKEN_BYTES 65536 /* a large one counts as several */
+#define VIEW_MAX (1u << 20)          /* bytes of what one saw */
+#define ASSIGNMENT_BYTES 40          /* the least that an assignment takes in it */
+#define REPLICA_BYTES 24             /* and a replica, without its member's id */
+#define VIEWS_AT_ONCE 16             /* views written down in a row */
+#define VIEWS_PER_S 10               /* and from then on, at most */
+#define VIEW_TOKEN_BYTES 65536       /* a large one counts as several */
+#define LIST_STEP_BYTES (128u << 10) /* of JSON, plus one decision */
 
 enum outcome { PENDING, APPLIED, REFUSED, DROPPED };
 
@@ -520,26 +522,38 @@ static bool fits(const struct decision *x, const struct svc_decision_query *q)
 	       str_eq(text_at(x, x->topic), q->topic);
 }
 
-/* The newest that fit, oldest first; behind an index the first of them. */
-void decisions_list(struct decisions *d, const struct svc_decision_query *q, struct json_writer *w)
+/* The list has the newest decisions that fit, or with `since` the oldest ones. */
+static uint64_t find_list_start(struct decisions *d, const struct svc_decision_query *q)
 {
+	if (q->since)
+		return d->oldest;
+	uint64_t start = d->next;
 	size_t found = 0;
-	json_key(w, "decisions");
-	json_begin_array(w);
-	pthread_mutex_lock(&d->lock);
-	uint64_t from = q->since ? d->oldest : d->next;
-	while (!q->since && from > d->oldest && found < q->limit)
-		found += fits(find(d, --from), q);
-	found = 0;
-	for (; from < d->next && found < q->limit; from++) {
-		const struct decision *x = find(d, from);
-		if (!fits(x, q))
-			continue;
-		put_decision(w, x, false, q->max_intents);
-		found++;
+	for (uint64_t n = d->next; n > d->oldest && found < q->limit;) {
+		if (fits(find(d, --n), q)) {
+			start = n;
+			found++;
+		}
 	}
+	return start;
+}
+
+void decisions_list(struct decisions *d, const struct svc_decision_query *q, struct svc_list_cursor *cursor,
+                    struct buf *out)
+{
+	const size_t step_end = out->len + LIST_STEP_BYTES;
+	pthread_mutex_lock(&d->lock);
+	uint64_t n = cursor->position ? cursor->position : find_list_start(d, q);
+	for (; n < d->next && cursor->listed < q->limit && out->len < step_end; n++) {
+		const struct decision *x = find(d, n); /* It may have expired since the last step. */
+		if (!x || !fits(x, q))
+			continue;
+		if (cursor->listed++ > 0)
+			buf_putc(out, ',');
+		put_decision(&(struct json_writer){ .out = out }, x, false, q->max_intents);
+	}
+	cursor->position = n < d->next && cursor->listed < q->limit ? n : 0;
 	pthread_mutex_unlock(&d->lock);
-	json_end_array(w);
 }
 
 bool decisions_get(struct decisions *d, struct str id, struct json_writer *w)
@@ -558,14 +572,49 @@ bool decisions_get(struct decisions *d, struct str id, struct json_writer *w)
 	return there;
 }
 
-/* An intent about it comes first, then a run that was about its topic or the whole cluster and said nothing of it. */
-static const struct kept_intent *word_of(const struct decision *x, struct str topic, int64_t partition)
+/* ---- the decisions about one topic ---- */
+
+/* It holds numbers and not pointers, because a decision can expire between two lookups. */
+struct intent_ref {
+	uint64_t decision;
+	uint32_t item;
+	const struct intent_ref *older;
+};
+
+struct decision_index {
+	uint64_t general; /* the newest decision that is about the topic, or about the cluster and without intents */
+	const struct intent_ref *by_partition[]; /* the newest first */
+};
+
+static void index_intents(struct decision_index *index, const struct svc_decision_search *search,
+                          const struct decision *x)
 {
-	for (size_t i = 0; i < x->count; i++) {
-		if (names(x, &x->items[i], topic, partition, STR_LIT("")))
-			return &x->items[i];
+	for (uint32_t i = x->count; i-- > 0;) {
+		const struct kept_intent *in = &x->items[i];
+		if (in->partition < 0 || in->partition >= search->partition_count ||
+		    !str_eq(text_at(x, in->topic), search->topic))
+			continue;
+		struct intent_ref *ref = arena_alloc(search->arena, sizeof(*ref));
+		*ref = (struct intent_ref){ x->number, i, index->by_partition[in->partition] };
+		index->by_partition[in->partition] = ref;
 	}
-	return NULL;
+}
+
+static struct decision_index *build_index(struct decisions *d, enum policy_kind kind,
+                                          const struct svc_decision_search *search)
+{
+	struct decision_index *index =
+	    arena_zalloc(search->arena, sizeof(*index) + search->partition_count * sizeof(struct intent_ref *));
+	for (uint64_t n = d->oldest; n < d->next; n++) {
+		const struct decision *x = find(d, n);
+		if (x->kind != kind)
+			continue;
+		const struct str about = text_at(x, x->topic);
+		if (about.len > 0 ? str_eq(about, search->topic) : x->count == 0)
+			index->general = n;
+		index_intents(index, search, x);
+	}
+	return index;
 }
 
 /* Readers can see a change a moment before its proposer learns the outcome. */
@@ -574,31 +623,45 @@ static bool made_change(const struct decision *x, const struct kept_intent *in, 
 	return in->outcome == PENDING ? x->index < index : in->outcome == APPLIED && in->index == index;
 }
 
-bool decisions_find_latest(struct decisions *d, enum policy_kind kind, struct str topic, int64_t partition,
-                           raft_index applied, struct svc_last_word *out)
+/* Returns NULL if the intent that made the change of this index is not kept. */
+static const struct intent_ref *find_change(struct decisions *d, const struct intent_ref *newest, raft_index index)
 {
-	bool found = false;
-	pthread_mutex_lock(&d->lock);
-	for (uint64_t n = d->next; n > d->oldest && !found;) {
-		const struct decision *x = find(d, --n);
-		if (x->kind != kind)
-			continue;
-		const struct kept_intent *in = word_of(x, topic, partition);
-		const struct str about = text_at(x, x->topic);
-		found = applied ? in && made_change(x, in, applied)
-		                : in || (about.len > 0 ? str_eq(about, topic) : x->count == 0);
-		if (!found)
-			continue;
-		const struct str own = text_at(x, in ? in->reason : x->reason);
-		const struct str reason = own.len ? own : text_at(x, x->reason);
-		snprintf(out->id, sizeof(out->id), "%" PRIu64 "-%" PRIu64, x->term, x->number);
-		snprintf(out->reason, sizeof(out->reason), STR_FMT, STR_ARG(reason));
-		out->code = in ? in->code : NULL;
-		out->is_intent = in != NULL;
-		out->at_ms = x->at_ms;
-		out->index = x->index;
-		out->leader_hash = fsm_hash(text_at(x, x->leader));
+	for (const struct intent_ref *ref = newest; ref; ref = ref->older) {
+		const struct decision *x = find(d, ref->decision);
+		if (x && made_change(x, &x->items[ref->item], index))
+			return ref;
 	}
+	return NULL;
+}
+
+/* `in` is NULL if the decision has no intent for the partition. */
+static void fill_word(struct svc_last_word *out, const struct decision *x, const struct kept_intent *in)
+{
+	const struct str own = text_at(x, in ? in->reason : x->reason);
+	const struct str reason = own.len ? own : text_at(x, x->reason);
+	snprintf(out->id, sizeof(out->id), "%" PRIu64 "-%" PRIu64, x->term, x->number);
+	snprintf(out->reason, sizeof(out->reason), STR_FMT, STR_ARG(reason));
+	out->code = in ? in->code : NULL;
+	out->is_intent = in != NULL;
+	out->at_ms = x->at_ms;
+	out->index = x->index;
+	out->leader_hash = fsm_hash(text_at(x, x->leader));
+}
+
+bool decisions_find_latest(struct decisions *d, enum policy_kind kind, struct svc_decision_search *search,
+                           uint32_t partition, raft_index applied, struct svc_last_word *out)
+{
+	assert(partition < search->partition_count);
+	pthread_mutex_lock(&d->lock);
+	if (!search->indexes[kind])
+		search->indexes[kind] = build_index(d, kind, search);
+	const struct intent_ref *newest = search->indexes[kind]->by_partition[partition];
+	const struct intent_ref *ref = applied ? find_change(d, newest, applied) : newest;
+	const uint64_t general = applied ? 0 : search->indexes[kind]->general;
+	const bool is_intent = ref && ref->decision >= general;
+	const struct decision *x = find(d, is_intent ? ref->decision : general);
+	if (x)
+		fill_word(out, x, is_intent ? &x->items[ref->item] : NULL);
 	pthread_mutex_unlock(&d->lock);
-	return found;
+	return x != NULL;
 }

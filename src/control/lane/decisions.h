@@ -82,13 +82,14 @@ void decisions_settle(struct decisions *d, uint64_t number, size_t first, size_t
  * heard of the end already. */
 void decisions_begin_term(struct decisions *d, raft_term term);
 
-/* GET /v1/decisions: members "decisions" of an object that the caller opened. */
-void decisions_list(struct decisions *d, const struct svc_decision_query *q, struct json_writer *w);
+/* GET /v1/decisions: appends the next elements of the array, and advances the cursor. */
+void decisions_list(struct decisions *d, const struct svc_decision_query *q, struct svc_list_cursor *cursor,
+                    struct buf *out);
 /* One with what it saw. False: it is not kept. */
 bool decisions_get(struct decisions *d, struct str id, struct json_writer *w);
 /* The newest that says something of a partition (or of the topic, or of the whole cluster); with `applied`, the one
  * that made the change of that index. False: there is none. */
-bool decisions_find_latest(struct decisions *d, enum policy_kind kind, struct str topic, int64_t partition,
-                           raft_index applied, struct svc_last_word *out);
+bool decisions_find_latest(struct decisions *d, enum policy_kind kind, struct svc_decision_search *search,
+                           uint32_t partition, raft_index applied, struct svc_last_word *out);
 
 #endif /* CONTROL_LANE_DECISIONS_H */

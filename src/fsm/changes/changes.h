@@ -25,8 +25,9 @@
 
 struct fsm;
 
-/* The words are watch's. `routing` has no notes: its version moves when a member is new, removed or changes address or
- * status - and with nothing else. New ones go at the end: last changed indexes are stored in this order. */
+/* The words are watch's. The version of `routing` moves only when a member is new, removed or changes address or
+ * status. Its notes have no record, so no watch shows them: each names a worker whose version has changed. New domains
+ * go at the end: last changed indexes are stored in this order. */
 #define FSM_DOMAIN_MAP(X)                                                                                              \
 	X(TOPICS, "topics")                                                                                            \
 	X(SCHEMAS, "schemas")                                                                                          \

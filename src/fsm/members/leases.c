@@ -10,6 +10,7 @@
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
 #include "fsm/topics/topics_internal.h"
+#include "fsm/workers/workers.h"
 #include "fsm/workers/workers_internal.h"
 
 #define ROW_FORMAT 1
@@ -84,6 +85,8 @@ int broker_note_revoked(struct apply *a, struct str id)
 	if (rc || !fsm_broker_is_known(&b) || b.revoked == a->index)
 		return rc;
 	b.revoked = a->index;
+	if (fsm_is_worker(a->txn, id)) /* This wakes its long poll. */
+		notes_add(a, FSM_DOMAIN_ROUTING, FSM_OP_PUT, id, STR_LIT(""), STR_LIT(""));
 	return store_broker(a, id, &b, &b);
 }
 

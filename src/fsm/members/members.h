@@ -104,7 +104,8 @@ const struct fsm_member *fsm_members_find_any(const struct fsm_members *m, struc
  * and `rows` only for rules about data and quorums. */
 #define FSM_EACH_MEMBER(m, table) for (const struct fsm_member *(m) = NULL; ((m) = fsm_members_next(table, m)) != NULL;)
 const struct fsm_member *fsm_members_next(const struct fsm_members *table, const struct fsm_member *previous);
-size_t fsm_members_total(const struct fsm_members *table); /* the length of that walk */
+size_t fsm_members_total(const struct fsm_members *table);                                /* the length of that walk */
+size_t fsm_members_position(const struct fsm_members *table, const struct fsm_member *m); /* in that walk, from 0 */
 /* Is it a server with no broker beside it, in a cluster that has brokers? Nothing would store a partition on it. */
 bool fsm_server_lacks_broker(const struct fsm_members *table, const struct fsm_member *m);
 /* Why no partition may be given to it: 0, or FSM_MEMBER_NOT_FOUND, FSM_TARGET_NOT_ALIVE, FSM_TARGET_DRAINING,

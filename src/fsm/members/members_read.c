@@ -249,6 +249,13 @@ bool fsm_server_lacks_broker(const struct fsm_members *table, const struct fsm_m
 	return false;
 }
 
+size_t fsm_members_position(const struct fsm_members *table, const struct fsm_member *m)
+{
+	if (m->kind == FSM_KIND_WORKER && table->workers)
+		return table->count + (size_t)(m - table->workers->rows);
+	return (size_t)(m - table->rows);
+}
+
 size_t fsm_members_total(const struct fsm_members *table)
 {
 	return table->count + (table->workers ? table->workers->count : 0);

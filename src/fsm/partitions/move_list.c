@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "fsm/changes/changes.h"
 #include "fsm/partitions/partitions_internal.h"
+#include "fsm/partitions/place_merge.h"
 
 #define STALLS_VALID_MS 3600000
 
@@ -69,24 +70,14 @@ int fsm_list_partition_moves(struct store_txn *txn, struct str topic, uint32_t p
 	return rc;
 }
 
-/* The first partition after `after` that is in any of the indexes. */
-static int find_next(struct store_txn *txn, const struct fsm_place *after, struct fsm_place *out)
+/* The partitions after `after` that are in any index of moves. */
+static int open_moving(struct fsm_place_merge *merge, struct store_txn *txn, const struct fsm_place *after)
 {
-	const struct {
-		enum store_db db;
-		struct str prefix;
-	} indexes[] = { { STORE_X_MOVE, STR_LIT("") },
-		        { STORE_X_COPYING, STR_LIT("") },
-		        { STORE_X_PENDING, PENDING_HANDOVER } };
-	struct fsm_place least = { 0 };
-	int rc = 0;
-	for (size_t i = 0; i < ARRAY_LEN(indexes) && rc == 0; i++) {
-		struct fsm_place_iter it = { 0 };
-		rc =
-		    place_take_least(&it, place_prefix_open(&it, txn, indexes[i].db, indexes[i].prefix, after), &least);
-	}
-	*out = least;
-	return rc ? rc : least.topic.p ? 0 : ERR_NOTFOUND;
+	fsm_place_merge_init(merge, 3);
+	int rc = fsm_moves_open(fsm_place_merge_add(merge), txn, after);
+	if (rc == 0)
+		rc = fsm_copying_open(fsm_place_merge_add(merge), txn, after);
+	return rc ? rc : place_prefix_open(fsm_place_merge_add(merge), txn, STORE_X_PENDING, PENDING_HANDOVER, after);
 }
 
 int fsm_list_moves(struct store_txn *txn, const struct fsm_place *after, size_t max, struct arena *arena,
@@ -94,17 +85,18 @@ int fsm_list_moves(struct store_txn *txn, const struct fsm_place *after, size_t 
 {
 	struct buf list = { 0 };
 	struct fsm_place at;
-	int rc = 0;
+	struct fsm_place_merge moving;
+	int rc = open_moving(&moving, txn, after);
 	out->more = false;
-	while (!out->more && (rc = find_next(txn, after, &at)) == 0) {
+	while (rc == 0 && !out->more && (rc = fsm_place_merge_next(&moving, &at)) == 0) {
 		const size_t len = list.len;
 		rc = append_moves(txn, &at, arena, &list);
 		if (rc)
 			break;
 		out->more = len > 0 && list.len / sizeof(*out->items) > max;
 		list.len = out->more ? len : list.len;
-		after = &at;
 	}
+	fsm_place_merge_close(&moving);
 	take_moves(&list, arena, out);
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }

@@ -65,8 +65,6 @@ MUST_CHECK int place_index_open(struct fsm_place_iter *it, struct store_txn *txn
 /* The same for the keys of key_held that start with `member`. */
 MUST_CHECK int place_prefix_open(struct fsm_place_iter *it, struct store_txn *txn, enum store_db db, struct str member,
                                  const struct fsm_place *after);
-/* Lowers `least`, which starts zeroed, to the iterator's first partition, and closes it. `rc` is that of opening. */
-MUST_CHECK int place_take_least(struct fsm_place_iter *it, int rc, struct fsm_place *least);
 /* First part of a key of x_unsettled: so many copies, too few; 0 = too many. */
 struct str copies_rank(size_t count);
 /* That of a row as it ought to be; "" = none. */

@@ -118,41 +118,32 @@ int fsm_health_count(struct store_txn *txn, const struct fsm_members *members, e
 	return rc;
 }
 
-/* A zeroed place sorts last. */
-static bool precedes(const struct fsm_place *a, const struct fsm_place *b)
+int fsm_health_open(struct fsm_place_merge *merge, struct store_txn *txn, const struct fsm_members *members,
+                    enum fsm_health h, const struct fsm_place *after)
 {
-	const int order = b->topic.p ? str_cmp(a->topic, b->topic) : -1;
-	return order < 0 || (order == 0 && a->partition < b->partition);
-}
-
-int place_take_least(struct fsm_place_iter *it, int rc, struct fsm_place *least)
-{
-	struct fsm_place at;
-	if (rc == 0)
-		rc = fsm_place_next(it, &at);
-	if (rc == 0 && precedes(&at, least))
-		*least = at;
-	fsm_place_close(it);
-	return rc == ERR_NOTFOUND ? 0 : rc;
+	fsm_place_merge_init(merge, h == FSM_HEALTH_OFFLINE ? members->count + 2 : 1);
+	int rc = place_index_open(fsm_place_merge_add(merge), txn, indexes[h], after);
+	if (h != FSM_HEALTH_OFFLINE)
+		return rc;
+	for (size_t i = 0; i < members->count && rc == 0; i++) {
+		struct fsm_member_counts counts = { 0 };
+		if (fsm_member_may_have_faults(&members->rows[i]))
+			rc = fsm_get_member_counts(txn, members->rows[i].id, &counts);
+		if (rc == 0 && counts.owned > 0)
+			rc = fsm_held_open(fsm_place_merge_add(merge), txn, members->rows[i].id, after);
+	}
+	return rc ? rc : fsm_runs_open(fsm_place_merge_add(merge), txn, after);
 }
 
 int fsm_health_next(struct store_txn *txn, const struct fsm_members *members, enum fsm_health h,
                     const struct fsm_place *after, struct fsm_place *out)
 {
-	struct fsm_place_iter it = { 0 };
-	struct fsm_place least = { 0 };
-	int rc = place_take_least(&it, place_index_open(&it, txn, indexes[h], after), &least);
-	for (size_t i = 0; h == FSM_HEALTH_OFFLINE && i < members->count && rc == 0; i++) {
-		struct fsm_member_counts counts = { 0 };
-		if (fsm_member_may_have_faults(&members->rows[i]))
-			rc = fsm_get_member_counts(txn, members->rows[i].id, &counts);
-		if (rc == 0 && counts.owned > 0)
-			rc = place_take_least(&it, fsm_held_open(&it, txn, members->rows[i].id, after), &least);
-	}
-	if (h == FSM_HEALTH_OFFLINE && rc == 0)
-		rc = place_take_least(&it, fsm_runs_open(&it, txn, after), &least);
-	*out = least;
-	return rc ? rc : least.topic.p ? 0 : ERR_NOTFOUND;
+	struct fsm_place_merge merge;
+	int rc = fsm_health_open(&merge, txn, members, h, after);
+	if (rc == 0)
+		rc = fsm_place_merge_next(&merge, out);
+	fsm_place_merge_close(&merge);
+	return rc;
 }
 
 /* ---- draining ---- */

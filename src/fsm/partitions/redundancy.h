@@ -7,6 +7,7 @@
 
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/place_merge.h"
 
 /* A partition can be in several of these conditions at once. */
 enum fsm_health {
@@ -25,8 +26,11 @@ bool fsm_lacks_replicas(enum fsm_health h, const struct fsm_replicas *set, const
 bool fsm_health_is_indexed(struct store_txn *txn, enum fsm_health h);
 MUST_CHECK int fsm_health_count(struct store_txn *txn, const struct fsm_members *members, enum fsm_health h,
                                 uint64_t *out);
-/* Finds the first such partition after `after` (NULL: from the start), by topic and number. ERR_NOTFOUND at the end.
- * For FSM_HEALTH_OFFLINE the result is a candidate, to be checked with fsm_is_offline. */
+/* Lists such partitions after `after` (NULL: from the start). For FSM_HEALTH_OFFLINE they are candidates, to be checked
+ * with fsm_is_offline. Close `merge` even after a failure. */
+MUST_CHECK int fsm_health_open(struct fsm_place_merge *merge, struct store_txn *txn, const struct fsm_members *members,
+                               enum fsm_health h, const struct fsm_place *after);
+/* Finds only the first of that list. ERR_NOTFOUND if it is empty. */
 MUST_CHECK int fsm_health_next(struct store_txn *txn, const struct fsm_members *members, enum fsm_health h,
                                const struct fsm_place *after, struct fsm_place *out);
 

@@ -143,11 +143,6 @@ static void offer_list(struct http_watch_room *r, struct http_watch *first, size
 	struct str line = { NULL, 0 };
 
 	for (struct http_watch *w = first; w; w = w->links[which].next) {
-		if (w->is_routes) {
-			if (watch_routes_concern(w, c))
-				watch_routes_mark(w, c->index);
-			continue;
-		}
 		if (w->state == LIVE)
 			offer_topic(w, c);
 		/* Two members may share a slot of the index: a stream gets the line once. */
@@ -166,6 +161,7 @@ static void offer_change(struct http_watch_room *r, const struct fsm_change *c)
 	if (c->record.len == 0)
 		return;
 	r->change++;
+	watch_routes_offer(r, c);
 	offer_list(r, r->domains[c->domain].first, LINK_DOMAIN + c->domain, c);
 	for (size_t at = 0; at < c->members.len; at += strlen(c->members.p + at) + 1)
 		offer_list(r, watch_member_list(r, str_of(c->members.p + at))->first, LINK_MEMBER, c);
@@ -183,6 +179,7 @@ static void doom_all(struct http_watch_room *r, enum http_watch_end why)
 	doom_list(&r->queued, LINK_READING, why);
 	doom_list(&r->reading, LINK_READING, why);
 	doom_list(&r->progress, LINK_PROGRESS, why);
+	doom_list(&r->quick_progress, LINK_PROGRESS, why);
 }
 
 /* Changes stand in the list a moment before their index is the applied one: the place may be ahead of it.
@@ -229,6 +226,16 @@ static bool push(struct http_thread *t)
 
 /* ---- streams that read for themselves ---- */
 
+static void send_progress(struct http_watch *w, uint64_t now_ms)
+{
+	/* A stream of routes is never closed for being slow, so its unread lines must not pile up. */
+	if (!w->is_routes || http_conn_unsent(w->conn) <= HTTP_WATCH_UNSENT)
+		watch_put_progress(w);
+	w->progress_ms = now_ms + (w->wants_patches ? HTTP_WATCH_QUICK_PROGRESS_MS : HTTP_WATCH_PROGRESS_MS);
+	watch_unlink(watch_progress_list(w), w, LINK_PROGRESS);
+	watch_link(watch_progress_list(w), w, LINK_PROGRESS);
+}
+
 static void become_live(struct http_watch *w)
 {
 	struct http_watch_room *r = watch_room(w);
@@ -239,9 +246,7 @@ static void become_live(struct http_watch *w)
 	w->owed = 0;
 	w->line_open = false;
 	watch_join(w);
-	watch_put_progress(w);
-	w->progress_ms = clock_mono_ms() + HTTP_WATCH_PROGRESS_MS;
-	watch_link(&r->progress, w, LINK_PROGRESS);
+	send_progress(w, clock_mono_ms());
 }
 
 static void become_behind(struct http_watch *w)
@@ -488,6 +493,7 @@ static void check_all(struct http_thread *t, uint64_t now_ms)
 	check_access(t, &r->queued, LINK_READING, changed);
 	check_access(t, &r->reading, LINK_READING, changed);
 	check_access(t, &r->progress, LINK_PROGRESS, changed);
+	check_access(t, &r->quick_progress, LINK_PROGRESS, changed);
 }
 
 /* In a large failover, every entry has a line or two for each of hundreds of brokers, and the sends cost more than the
@@ -541,16 +547,10 @@ static void flush_dirty(struct http_watch_room *r, uint64_t now_ms)
 	}
 }
 
-static void say_progress(struct http_watch_room *r, uint64_t now_ms)
+static void say_progress(const struct http_watch_list *l, uint64_t now_ms)
 {
-	struct http_watch *w;
-
-	while ((w = r->progress.first) != NULL && now_ms >= w->progress_ms) {
-		watch_unlink(&r->progress, w, LINK_PROGRESS);
-		watch_put_progress(w);
-		w->progress_ms = now_ms + HTTP_WATCH_PROGRESS_MS;
-		watch_link(&r->progress, w, LINK_PROGRESS);
-	}
+	while (l->first && now_ms >= l->first->progress_ms)
+		send_progress(l->first, now_ms);
 }
 
 static void admit_readers(struct http_thread *t)
@@ -614,7 +614,8 @@ uint64_t http_watch_turn(struct http_thread *t, uint64_t now_ms)
 	flush_dirty(r, now_ms);
 	admit_readers(t);
 	fill_readers(r);
-	say_progress(r, now_ms);
+	say_progress(&r->progress, now_ms);
+	say_progress(&r->quick_progress, now_ms);
 	flush_dirty(r, now_ms);
 	if (r->count == 0)
 		return UINT64_MAX;

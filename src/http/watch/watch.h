@@ -37,8 +37,9 @@ struct svc_answer;
 #define HTTP_WATCH_SENDS_PER_S 3000   /* to brokers, and as many in a burst; beyond that, their lines are batched */
 #define HTTP_WATCH_DEFER_MAX_MS 250
 #define HTTP_WATCH_PROGRESS_MS 10000
-#define HTTP_WATCH_STATES 64    /* at once, divided among the threads: each holds a read transaction */
-#define HTTP_WATCH_MEMBERS 1024 /* slots of the index by member */
+#define HTTP_WATCH_QUICK_PROGRESS_MS 2000 /* for changed routes, whose clients must soon notice a dead server */
+#define HTTP_WATCH_STATES 64              /* at once, divided among the threads: each holds a read transaction */
+#define HTTP_WATCH_MEMBERS 1024           /* slots of the index by member */
 
 /* Why streams ended: the label of a counter, and the code of the last line where there is one. */
 #define HTTP_WATCH_END_MAP(X)                                                                                          \
@@ -70,6 +71,7 @@ struct http_watch_room {
 	struct http_watch_list members[HTTP_WATCH_MEMBERS]; /* the same, of assignments, with member= */
 	struct http_watch_list queued, reading;             /* reading: STATE and BEHIND */
 	struct http_watch_list progress;                    /* LIVE, the next one due first */
+	struct http_watch_list quick_progress;              /* the same, for the shorter interval */
 	struct http_watch_list dirty;                       /* given something in this turn */
 	struct http_watch_list deferred;                    /* brokers whose lines wait for the next send */
 	uint64_t sends_paid_us;                             /* when the sends so far are within the rate again */
@@ -80,10 +82,10 @@ struct http_watch_room {
 	raft_index late_index;                              /* It was applied, but not yet sent, */
 	uint64_t late_since_ms;                             /* at this time. */
 	size_t count, states;
-	size_t lines;                                             /* of the current push */
-	uint64_t change;                                          /* number of the one being offered */
-	struct http_routes_table *routes[HTTP_WATCH_ROUTE_SLOTS]; /* hash chains of the watched topics */
-	struct buf line;                                          /* scratch */
+	size_t lines;                                              /* of the current push */
+	uint64_t change;                                           /* number of the one being offered */
+	struct http_watched_topic *routes[HTTP_WATCH_ROUTE_SLOTS]; /* hash chains of the watched topics */
+	struct buf line;                                           /* scratch */
 	bool fresh; /* something is left to do: the turn goes round once more */
 };
 

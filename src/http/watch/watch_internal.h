@@ -9,7 +9,7 @@
 #include "http/watch/watch.h"
 #include "service/watch_topics.h"
 
-enum link { LINK_MEMBER, LINK_READING, LINK_PROGRESS, LINK_DIRTY, LINK_DEFERRED, LINK_DOMAIN };
+enum link { LINK_MEMBER, LINK_READING, LINK_PROGRESS, LINK_DIRTY, LINK_DEFERRED, LINK_ROUTES, LINK_DOMAIN };
 #define LINKS (LINK_DOMAIN + FSM_DOMAIN_COUNT)
 
 enum state { QUEUED, STATE, BEHIND, LIVE, ENDED };
@@ -22,11 +22,12 @@ struct http_watch {
 	bool is_urgent; /* It holds a change to its own member, which may be a prompt with a short deadline. */
 	enum state state;
 	bool is_sse, is_chunked;
-	bool is_routes;                   /* always LIVE; also in the `reading` list while its table may have changed */
-	struct http_routes_table *routes; /* shared with the topic's other streams */
-	raft_index routes_index;          /* the next table must reflect this index */
-	uint64_t routes_hash;             /* of the last table sent */
-	bool is_doomed;                   /* to be ended with `doom` when the room is not being walked */
+	bool is_routes;     /* always LIVE; also in the `reading` list while its table may have changed */
+	bool wants_patches; /* changes=true */
+	struct http_watched_topic *routes; /* shared with the topic's other streams */
+	raft_index routes_index;           /* the next table must reflect this index */
+	uint64_t routes_revision;          /* of the last table sent */
+	bool is_doomed;                    /* to be ended with `doom` when the room is not being walked */
 	enum http_watch_end doom;
 	struct svc_state *given;   /* STATE */
 	struct fsm_change_pos pos; /* BEHIND; STATE and QUEUED: where it will go on */
@@ -58,6 +59,10 @@ void watch_link(struct http_watch_list *l, struct http_watch *w, size_t which);
 void watch_unlink(struct http_watch_list *l, struct http_watch *w, size_t which);
 /* Of streams with this member=; others may share it. */
 struct http_watch_list *watch_member_list(struct http_watch_room *r, struct str member);
+static inline struct http_watch_list *watch_progress_list(const struct http_watch *w)
+{
+	return w->wants_patches ? &watch_room(w)->quick_progress : &watch_room(w)->progress;
+}
 /* From here on changes are offered to it. */
 void watch_join(struct http_watch *w);
 /* Out of all lists. */
@@ -89,7 +94,8 @@ void watch_put_progress(struct http_watch *w);
 
 void watch_routes_begin(struct http_watch *w);
 void watch_routes_leave(struct http_watch *w); /* accepts any stream */
-bool watch_routes_concern(const struct http_watch *w, const struct fsm_change *c);
+/* Marks the streams of the topics whose routes the change may affect. */
+void watch_routes_offer(struct http_watch_room *r, const struct fsm_change *c);
 /* The routes, or the permission to read them, may have changed at `index`. */
 void watch_routes_mark(struct http_watch *w, raft_index index);
 /* Send the table if it has changed. Returns why the stream must end, or HTTP_WATCH_ENDS. */

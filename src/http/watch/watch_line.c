@@ -65,7 +65,7 @@ void watch_part(struct http_watch *w)
 		watch_unlink(&r->domains[d], w, LINK_DOMAIN + d);
 	watch_unlink(watch_member_list(r, watch_member(w)), w, LINK_MEMBER);
 	watch_unlink(w->state == QUEUED ? &r->queued : &r->reading, w, LINK_READING);
-	watch_unlink(&r->progress, w, LINK_PROGRESS);
+	watch_unlink(watch_progress_list(w), w, LINK_PROGRESS);
 	watch_unlink(&r->dirty, w, LINK_DIRTY);
 	watch_unlink(&r->deferred, w, LINK_DEFERRED);
 }

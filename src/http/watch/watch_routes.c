@@ -7,16 +7,16 @@
 
 #include "base/mem.h"
 #include "fsm/topics/topics.h"
+#include "http/watch/route_table.h"
 #include "service/reads.h"
 
-struct http_routes_table {
-	struct http_routes_table *next;
-	size_t streams;
-	raft_index index; /* at which `line` was rendered; 0: never */
-	uint64_t hash;    /* of the table, without the index */
-	struct buf line;
-	size_t topic_len;
-	char topic[];
+struct http_watched_topic {
+	struct http_watched_topic *next;
+	struct http_watch_list streams;
+	raft_index changed_index; /* of the last change that concerned it */
+	struct route_table table;
+	size_t name_len;
+	char name[];
 };
 
 static struct str topic_of(const struct http_watch *w)
@@ -24,52 +24,49 @@ static struct str topic_of(const struct http_watch *w)
 	return (struct str){ w->filter.prefix, w->filter.prefix_len };
 }
 
-/* The link that points to the stream's table, or the end of its chain. */
-static struct http_routes_table **find_table(const struct http_watch *w)
+/* The link that points to the topic, or the end of its chain. */
+static struct http_watched_topic **find_topic(struct http_watch_room *r, struct str name)
 {
-	struct http_routes_table **at = &watch_room(w)->routes[fsm_hash(topic_of(w)) % HTTP_WATCH_ROUTE_SLOTS];
+	struct http_watched_topic **at = &r->routes[fsm_hash(name) % HTTP_WATCH_ROUTE_SLOTS];
 
-	while (*at && !str_eq((struct str){ (*at)->topic, (*at)->topic_len }, topic_of(w)))
+	while (*at && !str_eq((struct str){ (*at)->name, (*at)->name_len }, name))
 		at = &(*at)->next;
 	return at;
 }
 
 void watch_routes_begin(struct http_watch *w)
 {
-	const struct str topic = w->conn->call.rq.topic; /* The topic exists, so its name fits. */
+	const struct str name = w->conn->call.rq.topic; /* The topic exists, so its name fits. */
+	struct http_watched_topic **at = find_topic(watch_room(w), name);
 
 	w->is_routes = true;
-	w->filter.domains = 1u << FSM_DOMAIN_TOPICS | 1u << FSM_DOMAIN_ASSIGNMENTS | 1u << FSM_DOMAIN_MEMBERS;
-	w->filter.prefix_len = (uint16_t)topic.len;
-	memcpy(w->filter.prefix, topic.p, topic.len);
-	struct http_routes_table **at = find_table(w);
-
+	w->wants_patches = w->conn->call.rq.only_changes;
+	w->filter.domains = 0; /* Changes reach the stream through its topic. */
+	w->filter.prefix_len = (uint16_t)name.len;
+	memcpy(w->filter.prefix, name.p, name.len);
 	if (!*at) {
-		*at = mem_zalloc(sizeof(**at) + topic.len);
-		(*at)->topic_len = topic.len;
-		memcpy((*at)->topic, topic.p, topic.len);
+		*at = mem_zalloc(sizeof(**at) + name.len);
+		(*at)->changed_index = watch_room(w)->index;
+		(*at)->name_len = name.len;
+		memcpy((*at)->name, name.p, name.len);
 	}
 	w->routes = *at;
-	w->routes->streams++;
+	watch_link(&w->routes->streams, w, LINK_ROUTES);
 }
 
 void watch_routes_leave(struct http_watch *w)
 {
-	if (w->routes && --w->routes->streams == 0) {
-		*find_table(w) = w->routes->next;
-		buf_fini(&w->routes->line);
-		mem_free(w->routes);
-	}
+	struct http_watched_topic *topic = w->routes;
+
+	if (!topic)
+		return;
 	w->routes = NULL;
-}
-
-bool watch_routes_concern(const struct http_watch *w, const struct fsm_change *c)
-{
-	const struct str topic = topic_of(w);
-
-	/* The key is TOPIC or TOPIC/PARTITION. */
-	return c->domain == FSM_DOMAIN_MEMBERS ||
-	       (str_starts(c->key, topic) && (c->key.len == topic.len || c->key.p[topic.len] == '/'));
+	watch_unlink(&topic->streams, w, LINK_ROUTES);
+	if (topic->streams.first)
+		return;
+	*find_topic(watch_room(w), topic_of(w)) = topic->next;
+	route_table_fini(&topic->table);
+	mem_free(topic);
 }
 
 void watch_routes_mark(struct http_watch *w, raft_index index)
@@ -79,19 +76,49 @@ void watch_routes_mark(struct http_watch *w, raft_index index)
 	watch_link(&watch_room(w)->reading, w, LINK_READING);
 }
 
-static void keep_table(struct http_routes_table *t, const struct svc_answer *a)
+static void mark_topic(struct http_watched_topic *topic, raft_index index)
 {
-	const struct str table = a->status == 200 ? watch_text(&a->body) : STR_LIT("");
+	if (!topic || topic->changed_index == index)
+		return;
+	topic->changed_index = index;
+	for (struct http_watch *w = topic->streams.first; w; w = w->links[LINK_ROUTES].next)
+		watch_routes_mark(w, index);
+}
 
-	t->index = a->index;
-	t->hash = fsm_hash(table);
-	buf_clear(&t->line);
-	buf_printf(&t->line, "{\"op\":\"%s\",\"index\":%llu", table.len ? "put" : "delete",
-	           (unsigned long long)a->index);
-	if (table.len) {
-		buf_puts(&t->line, ",\"record\":");
-		buf_put(&t->line, table.p, table.len - 1); /* without its newline */
+/* A broker can change a route that does not name it: as a follower, it reports that the leader is unreachable. A worker
+ * or a removed member cannot. An outdated table does not show which members the routes name. */
+static bool is_concerned_by_member(const struct http_watched_topic *topic, const struct fsm_change *c)
+{
+	const bool may_follow = c->op == FSM_OP_PUT && !c->of_workers;
+
+	return may_follow || topic->table.index < topic->changed_index || route_table_mentions(&topic->table, c->key);
+}
+
+static void offer_member(struct http_watch_room *r, const struct fsm_change *c)
+{
+	for (size_t slot = 0; slot < HTTP_WATCH_ROUTE_SLOTS; slot++) {
+		for (struct http_watched_topic *topic = r->routes[slot]; topic; topic = topic->next) {
+			if (is_concerned_by_member(topic, c))
+				mark_topic(topic, c->index);
+		}
 	}
+}
+
+void watch_routes_offer(struct http_watch_room *r, const struct fsm_change *c)
+{
+	if (c->domain == FSM_DOMAIN_MEMBERS) {
+		offer_member(r, c);
+	} else if (c->domain == FSM_DOMAIN_TOPICS || c->domain == FSM_DOMAIN_ASSIGNMENTS) {
+		const struct str name = { c->key.p, strcspn(c->key.p, "/") }; /* The key is TOPIC or TOPIC/PARTITION. */
+
+		mark_topic(*find_topic(r, name), c->index);
+	}
+}
+
+/* The body without its newline, or nothing if the topic does not exist. */
+static struct str table_of(const struct svc_answer *a)
+{
+	return a->status == 200 ? (struct str){ (const char *)a->body.data, a->body.len - 1 } : STR_LIT("");
 }
 
 /* Read as the stream's client. SVC_TOPIC_ROUTES renders the table; SVC_TOPIC_ROUTES_WATCH only checks permissions. */
@@ -107,14 +134,14 @@ static enum http_watch_end read_as_client(struct http_watch *w, enum svc_op op)
 	if (a.status != 200 && a.status != 404)
 		end = a.status < 500 ? HTTP_WATCH_END_FORBIDDEN : HTTP_WATCH_END_NOT_READY;
 	else if (op == SVC_TOPIC_ROUTES)
-		keep_table(w->routes, &a);
+		route_table_update(&w->routes->table, a.index, table_of(&a));
 	buf_fini(&a.body);
 	return end;
 }
 
 enum http_watch_end watch_routes_send(struct http_watch *w)
 {
-	const struct http_routes_table *t = w->routes;
+	const struct route_table *t = &w->routes->table;
 	const struct fsm *f = node_fsm(w->conn->thread->server->node);
 	enum http_watch_end end = read_as_client(w, SVC_TOPIC_ROUTES_WATCH);
 
@@ -128,10 +155,14 @@ enum http_watch_end watch_routes_send(struct http_watch *w)
 		return end;
 	}
 	watch_unlink(&watch_room(w)->reading, w, LINK_READING);
-	if (t->hash != w->routes_hash) {
-		w->routes_hash = t->hash;
+	if (t->revision != w->routes_revision) {
+		struct buf *line = &watch_room(w)->line;
+
+		buf_clear(line);
+		route_table_write_line(t, w->wants_patches ? w->routes_revision : 0, line);
+		w->routes_revision = t->revision;
 		w->line_open = false;
-		watch_put_line(w, watch_text(&t->line), t->index, false);
+		watch_put_line(w, watch_text(line), t->index, false);
 	}
 	return end;
 }

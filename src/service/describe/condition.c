@@ -245,7 +245,7 @@ static struct str find_move_target(const struct fsm_owner *owner, const struct f
 }
 
 struct svc_condition svc_partition_condition(const struct svc_topic_facts *f, uint32_t partition,
-                                             const struct fsm_replicas *set)
+                                             const struct fsm_replicas *set, struct fsm_fault fault)
 {
 	struct fsm_owner o;
 
@@ -256,8 +256,6 @@ struct svc_condition svc_partition_condition(const struct svc_topic_facts *f, ui
 		return condition_of("offline", SVC_LEVEL_ERROR, "it has no leader");
 	if (o.owner.len == 0)
 		return condition_of("unplaced", SVC_LEVEL_WARNING, "no member has been chosen for it");
-	const struct fsm_fault fault = fsm_leader_fault(f->txn, f->members, o.owner, f->topic.name, partition);
-
 	/* Every move of a shard includes a start, so health does not count that as offline. */
 	if (fault.cause == FSM_FAULT_STARTING && f->topic.stateless)
 		return condition_of("starting", SVC_LEVEL_INFO,

@@ -10,6 +10,7 @@
 
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/serving/serving.h"
 #include "service/task.h"
 
 /* A view chooses its colour by the level, so it can show a state that a later release adds. */
@@ -35,8 +36,9 @@ struct svc_topic_facts {
 };
 MUST_CHECK int svc_topic_facts_read(struct svc *s, struct store_txn *txn, const struct fsm_topic *topic,
                                     struct svc_topic_facts *out);
+/* `fault` is the result of fsm_leader_fault for the partition. */
 struct svc_condition svc_partition_condition(const struct svc_topic_facts *facts, uint32_t partition,
-                                             const struct fsm_replicas *set);
+                                             const struct fsm_replicas *set, struct fsm_fault fault);
 
 /* Writes a field of an open JSON object. */
 void svc_write_condition(struct json_writer *w, const char *key, struct svc_condition condition);

@@ -267,7 +267,10 @@ static void await_changes(struct svc_task *t, enum svc_wake why)
 
 	if (is_unchanged && why != SVC_WAKE_TIMEOUT && waited_ms < CHANGES_WAIT_MS) {
 		t->resume = await_changes;
-		svc_task_wait_applied(t, index + 1, CHANGES_WAIT_MS - waited_ms);
+		if (index < seen)
+			svc_task_wait_applied(t, seen, CHANGES_WAIT_MS - waited_ms);
+		else
+			svc_task_wait_member(t, t->rq.member_id, CHANGES_WAIT_MS - waited_ms);
 		return;
 	}
 	if (rc == 0) {

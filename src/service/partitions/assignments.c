@@ -54,12 +54,13 @@ static void put_assignment(struct json_writer *w, const struct svc_topic_facts *
                            const struct fsm_owner *o, const struct fsm_replicas *set)
 {
 	const struct fsm_member *owner = fsm_members_find_any(f->members, o->owner);
+	const struct fsm_fault fault = fsm_leader_fault(f->txn, f->members, o->owner, f->topic.name, p);
 
 	json_begin_object(w);
 	fsm_write_assignment_fields(w, f->topic.name, id, p, o, fsm_assignment_state(o, owner && owner->alive), set);
 	if (owner && owner->alive)
-		fsm_write_fault(w, fsm_leader_fault(f->txn, f->members, o->owner, f->topic.name, p));
-	svc_write_condition(w, "condition", svc_partition_condition(f, p, set));
+		fsm_write_fault(w, fault);
+	svc_write_condition(w, "condition", svc_partition_condition(f, p, set, fault));
 	json_end_object(w);
 }
 
@@ -154,8 +155,8 @@ struct source {
 	struct fsm_place_iter places;
 	struct fsm_topic_iter topics;
 	const struct fsm_members *members;
-	enum fsm_health health; /* FSM_HEALTH_COUNT: no such filter */
-	struct fsm_place last;  /* SOURCE_HEALTH: its position; zeroed at the start */
+	enum fsm_health health;            /* FSM_HEALTH_COUNT: no such filter */
+	struct fsm_place_merge candidates; /* SOURCE_HEALTH */
 	bool topics_open;
 	/* the topic at hand */
 	bool has_topic;
@@ -196,31 +197,30 @@ static enum fsm_health health_filter(const struct svc_request *rq)
 	return h;
 }
 
-static int source_open(struct source *src, struct store_txn *txn, const struct svc_request *rq,
-                       const struct fsm_place *after)
+static int source_open(struct source *src, struct store_txn *txn, const struct fsm_members *members,
+                       const struct svc_request *rq, const struct fsm_place *after)
 {
-	const struct str *members[] = { &rq->member, &rq->owner, &rq->target, &rq->replica };
+	const struct str *ids[] = { &rq->member, &rq->owner, &rq->target, &rq->replica };
 	struct str from = after ? after->topic : (struct str){ "", 0 };
 	int rc;
 
 	memset(src, 0, sizeof(*src));
 	src->txn = txn;
+	src->members = members;
 	src->prefix = rq->prefix.p ? rq->prefix : (struct str){ "", 0 };
 	src->health = health_filter(rq);
 	if (rq->health.p && fsm_health_is_indexed(txn, src->health)) {
 		src->kind = SOURCE_HEALTH;
-		if (after)
-			src->last = *after;
-		return 0;
+		return fsm_health_open(&src->candidates, txn, members, src->health, after);
 	}
 	if (rq->copying) {
 		src->kind = SOURCE_PLACES;
 		return fsm_copying_open(&src->places, txn, after);
 	}
-	for (size_t i = 0; i < sizeof(members) / sizeof(members[0]); i++) {
-		if (members[i]->len > 0) {
+	for (size_t i = 0; i < ARRAY_LEN(ids); i++) {
+		if (ids[i]->len > 0) {
 			src->kind = SOURCE_PLACES;
-			return fsm_held_open(&src->places, txn, *members[i], after);
+			return fsm_held_open(&src->places, txn, *ids[i], after);
 		}
 	}
 	if (rq->state.p && str_is(rq->state, "moving")) {
@@ -249,6 +249,7 @@ static int source_open(struct source *src, struct store_txn *txn, const struct s
 static void source_close(struct source *src)
 {
 	fsm_place_close(&src->places);
+	fsm_place_merge_close(&src->candidates);
 	if (src->topics_open)
 		fsm_topic_iter_close(&src->topics);
 }
@@ -257,10 +258,7 @@ static int next_indexed(struct source *src, struct fsm_place *out)
 {
 	if (src->kind == SOURCE_PLACES)
 		return fsm_place_next(&src->places, out);
-	const int rc = fsm_health_next(src->txn, src->members, src->health, src->last.topic.p ? &src->last : NULL, out);
-
-	src->last = *out;
-	return rc;
+	return fsm_place_merge_next(&src->candidates, out);
 }
 
 static int next_place(struct source *src, uint32_t *p)
@@ -324,25 +322,29 @@ static int source_next(struct source *src, uint32_t *p)
 
 /* ---- the list ---- */
 
-static bool matches(const struct svc_request *rq, const struct source *src, const struct fsm_owner *o,
-                    const char *state, const struct fsm_replicas *set)
+/* The filters that need no replica set go first, because reading one is most of the cost of a search. */
+static bool matches_owner(const struct svc_request *rq, const struct source *src, uint32_t p, const struct fsm_owner *o)
 {
-	return (!rq->owner.p || str_eq(o->owner, rq->owner)) && (!rq->target.p || str_eq(o->target, rq->target)) &&
-	       (!rq->replica.p || fsm_replicas_find(set, rq->replica)) &&
-	       (!rq->member.p || str_eq(o->owner, rq->member) || str_eq(o->target, rq->member) ||
-	        fsm_replicas_find(set, rq->member)) &&
-	       (!rq->copying || fsm_is_copying(set)) && (!rq->state.p || str_is(rq->state, state)) &&
-	       str_starts(src->topic.name, src->prefix);
+	return str_starts(src->topic.name, src->prefix) && (!rq->owner.p || str_eq(o->owner, rq->owner)) &&
+	       (!rq->target.p || str_eq(o->target, rq->target)) &&
+	       (!rq->state.p || str_is(rq->state, svc_assignment_state(o, src->members))) &&
+	       (src->health != FSM_HEALTH_OFFLINE || fsm_is_offline(src->txn, src->members, &src->topic, p));
 }
 
-/* Returns 0 if the partition passes the health filter, else ERR_NOTFOUND or a store error. */
-static int match_health(const struct source *src, uint32_t p, const struct fsm_replicas *set)
+static bool matches_replicas(const struct svc_request *rq, const struct fsm_owner *o, const struct fsm_replicas *set)
+{
+	return (!rq->replica.p || fsm_replicas_find(set, rq->replica)) &&
+	       (!rq->member.p || str_eq(o->owner, rq->member) || str_eq(o->target, rq->member) ||
+	        fsm_replicas_find(set, rq->member)) &&
+	       (!rq->copying || fsm_is_copying(set));
+}
+
+/* Applies a health filter that has no index yet. Returns 0 if the set passes, else ERR_NOTFOUND or a store error. */
+static int match_redundancy(const struct source *src, const struct fsm_replicas *set)
 {
 	struct arena scratch = { 0 };
 	struct topic_extra extra;
 
-	if (src->health == FSM_HEALTH_OFFLINE)
-		return fsm_is_offline(src->txn, src->members, &src->topic, p) ? 0 : ERR_NOTFOUND;
 	if (src->health == FSM_HEALTH_COUNT || src->kind == SOURCE_HEALTH)
 		return 0;
 	const int rc = fsm_get_topic_extra(src->txn, src->topic.name, &scratch, &extra);
@@ -361,8 +363,7 @@ static void end_list(struct svc_answer *a, const char *token)
 	svc_answer_json(a, 200);
 }
 
-static int put_page(struct svc *s, struct source *src, const struct svc_request *rq, const struct fsm_members *members,
-                    struct svc_answer *a)
+static int put_page(struct svc *s, struct source *src, const struct svc_request *rq, struct svc_answer *a)
 {
 	char token[ROW_KEY_MAX + 1] = "";
 	struct svc_topic_facts facts = { 0 };
@@ -374,7 +375,6 @@ static int put_page(struct svc *s, struct source *src, const struct svc_request 
 		struct json_writer w = { .out = &a->body };
 		struct fsm_replicas set;
 		struct fsm_owner o;
-		const char *state;
 
 		if (shown == rq->limit || seen == SCAN_MAX) {
 			more = true;
@@ -383,10 +383,11 @@ static int put_page(struct svc *s, struct source *src, const struct svc_request 
 		seen++;
 		token[row_key(token, src->topic.name, p)] = '\0';
 		fsm_topic_owner(&src->topic, p, &o);
-		state = svc_assignment_state(&o, members);
+		if (!matches_owner(rq, src, p, &o))
+			continue;
 		rc = svc_get_replicas(src->txn, &src->topic, p, &set);
 		if (rc == 0)
-			rc = matches(rq, src, &o, state, &set) ? match_health(src, p, &set) : ERR_NOTFOUND;
+			rc = matches_replicas(rq, &o, &set) ? match_redundancy(src, &set) : ERR_NOTFOUND;
 		if (rc == ERR_NOTFOUND)
 			continue;
 		if (rc == 0 && facts.topic.record.p != src->topic.record.p)
@@ -429,10 +430,9 @@ int svc_assignment_list(struct svc *s, struct store_txn *txn, const struct svc_r
 	if (rc != 0)
 		return rc;
 	buf_puts(&a->body, "{\"assignments\":[");
-	rc = source_open(&src, txn, rq, resumes ? &after : NULL);
-	src.members = members;
+	rc = source_open(&src, txn, members, rq, resumes ? &after : NULL);
 	if (rc == 0)
-		rc = put_page(s, &src, rq, members, a);
+		rc = put_page(s, &src, rq, a);
 	source_close(&src);
 	return rc;
 }

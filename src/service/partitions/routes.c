@@ -32,7 +32,7 @@ static int put_route(struct json_writer *w, struct store_txn *txn, const struct 
 	const struct fsm_fault fault = fsm_leader_fault(txn, members, o.owner, t->name, p);
 
 	json_begin_object(w);
-	json_field_u64(w, "partition", p);
+	json_field_u64(w, "partition", p); /* It must come first: route_table.c splits the list there. */
 	json_field_str(w, "leader", o.owner);
 	json_field_str(w, "addr", leader ? route_address(txn, t, p, leader->addr, arena) : STR_LIT(""));
 	json_field_bool(w, "alive", fault.cause == FSM_FAULT_NONE);

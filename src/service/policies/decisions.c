@@ -3,7 +3,6 @@
 
 int svc_decision_list(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
-	struct json_writer w = { .out = &a->body };
 	struct svc_decision_query q = {
 		.has_kind = rq->kind.p != NULL,
 		.topic = rq->topic.p ? rq->topic : STR_LIT(""),
@@ -18,9 +17,12 @@ int svc_decision_list(struct svc *s, struct store_txn *txn, const struct svc_req
 	(void)txn;
 	if (q.has_kind && !svc_policy_kind(rq, &q.kind, a))
 		return 0;
-	json_begin_object(&w);
-	svc_control_decisions(&q, &w);
-	json_end_object(&w);
+	if (a->cursor.position == 0)
+		buf_puts(&a->body, "{\"decisions\":[");
+	svc_control_decisions(&q, &a->cursor, &a->body);
+	if (a->cursor.position != 0)
+		return 0;
+	buf_puts(&a->body, "]}");
 	svc_answer_json(a, 200);
 	return 0;
 }

@@ -8,7 +8,6 @@
 #include "fsm/serving/serving.h"
 #include "service/describe/condition.h"
 #include "service/fleet.h"
-#include "service/partitions/assignments.h"
 #include "service/topics/topics.h"
 
 #define LISTED_MAX 512 /* partitions */
@@ -33,11 +32,7 @@ static struct tally *tally_of(const struct map *map, struct str id)
 	const struct fsm_members *table = map->members;
 	const struct fsm_member *m = fsm_members_find_any(table, id);
 
-	if (!m)
-		return &map->tallies[fsm_members_total(table)];
-	if (m->kind == FSM_KIND_WORKER)
-		return &map->tallies[table->count + (size_t)(m - table->workers->rows)];
-	return &map->tallies[m - table->rows];
+	return &map->tallies[m ? fsm_members_position(table, m) : fsm_members_total(table)];
 }
 
 static int tally_moves(const struct map *map)
@@ -153,20 +148,22 @@ static int write_partition(struct map *map, const struct svc_topic_facts *f, str
 {
 	const uint32_t partition = key.partition;
 	struct json_writer *w = &map->w;
-	struct fsm_replicas set, holders;
+	static const struct fsm_replicas unreplicated;
+	struct fsm_replicas holders;
 	struct fsm_owner o;
-	int rc = svc_get_replicas(map->txn, &f->topic, partition, &set);
+	const int rc = get_holders(map, &f->topic, partition, &holders);
 
-	if (rc == 0)
-		rc = get_holders(map, &f->topic, partition, &holders);
 	if (rc != 0)
 		return rc;
 	fsm_topic_owner(&f->topic, partition, &o);
+	const struct fsm_replicas *set = f->topic.replicated ? &holders : &unreplicated;
+	const struct fsm_fault fault = fsm_leader_fault(f->txn, f->members, o.owner, f->topic.name, partition);
+
 	json_begin_object(w);
 	json_field_str(w, "topic", f->topic.name);
 	json_field_u64(w, "partition", partition);
 	json_field_str(w, "leader", o.owner);
-	svc_write_condition(w, "condition", svc_partition_condition(f, partition, &set));
+	svc_write_condition(w, "condition", svc_partition_condition(f, partition, set, fault));
 	json_key(w, "replicas");
 	json_begin_object(w);
 	for (const struct fsm_replica *r = holders.items; r < holders.items + holders.count; r++) {

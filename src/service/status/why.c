@@ -52,14 +52,14 @@ static void ask(struct why *y, enum policy_kind kind)
 {
 	struct svc_last_word word;
 
-	if (svc_control_last_word(kind, y->topic->name, y->partition, 0, &word) && is_current(y, kind, &word))
+	if (svc_control_last_word(kind, y->decisions, y->partition, 0, &word) && is_current(y, kind, &word))
 		y->word = word;
 }
 
 /* What a later run said of the cluster is no reason for what was done before it. */
 bool why_find_decision(struct why *y, enum policy_kind kind, raft_index index)
 {
-	return svc_control_last_word(kind, y->topic->name, y->partition, index, &y->word);
+	return svc_control_last_word(kind, y->decisions, y->partition, index, &y->word);
 }
 
 /* What comes next is the kind's business: unless somebody paused it. */
@@ -420,14 +420,24 @@ void why_explain_placed(struct why *y)
 		why_set_next(y, POLICY_REBALANCE, "nothing, unless the rebalance finds a better place");
 }
 
-static void put(const struct why *y, const char *state, struct json_writer *w)
+/* A worker's condition depends on all of its shards, so it is computed once for the request. */
+static struct svc_condition condition_of_member(const struct why *y, const struct fsm_member *m)
+{
+	struct svc_condition *condition = &y->member_conditions[fsm_members_position(y->facts->members, m)];
+
+	if (!condition->state)
+		*condition = svc_member_condition(y->svc, y->txn, m);
+	return *condition;
+}
+
+static void put(const struct why *y, const char *state, struct fsm_fault leader_fault, struct json_writer *w)
 {
 	const struct fsm_member *blocker = fsm_members_find_any(y->facts->members, y->blocker);
 
 	json_begin_object(w);
 	json_field_u64(w, "partition", y->partition);
 	json_field_cstr(w, "state", state);
-	svc_write_condition(w, "condition", svc_partition_condition(y->facts, y->partition, &y->set));
+	svc_write_condition(w, "condition", svc_partition_condition(y->facts, y->partition, &y->set, leader_fault));
 	if (y->since_ms)
 		json_field_u64(w, "since", y->since_ms / 1000);
 	json_field_cstr(w, "code", y->code);
@@ -446,7 +456,7 @@ static void put(const struct why *y, const char *state, struct json_writer *w)
 		json_field_cstr(w, "decision_id", y->word.id);
 	json_field_cstr(w, "next", y->next);
 	if (blocker)
-		svc_write_condition(w, "blocker_condition", svc_member_condition(y->svc, y->txn, blocker));
+		svc_write_condition(w, "blocker_condition", condition_of_member(y, blocker));
 	if (y->cause_text)
 		svc_put_cause(w, &y->cause, y->cause_text);
 	svc_put_violations(w, y->layout, y->partition, &y->set, &y->svc->arena);
@@ -519,7 +529,7 @@ static int explain(struct why *y, struct json_writer *w)
 		explain_moving(y, moves.items);
 	explain_reversible_cause(y);
 	add_liveness_reason(y);
-	put(y, state, w);
+	put(y, state, fault, w);
 	return 0;
 }
 
@@ -543,6 +553,11 @@ int svc_why_get(struct svc *s, struct store_txn *txn, const struct svc_request *
 		         t.partition_count - 1);
 		return 0;
 	}
+	struct svc_decision_search decisions = { .topic = t.name,
+		                                 .partition_count = t.partition_count,
+		                                 .arena = &s->arena };
+	struct svc_condition *conditions = arena_zalloc(&s->arena, fsm_members_total(members) * sizeof(*conditions));
+
 	rc = svc_topic_facts_read(s, txn, &t, &facts);
 	members = t.stateless ? members->workers : members;
 	struct svc_layout_facts layout = { .members = members };
@@ -560,7 +575,9 @@ int svc_why_get(struct svc *s, struct store_txn *txn, const struct svc_request *
 			         .topic = &t,
 			         .partition = p,
 			         .facts = &facts,
-			         .layout = &layout };
+			         .layout = &layout,
+			         .decisions = &decisions,
+			         .member_conditions = conditions };
 
 		if (rq->partition < 0 || rq->partition == (int64_t)p)
 			rc = explain(&y, &w);

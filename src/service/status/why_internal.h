@@ -18,6 +18,8 @@ struct why {
 	struct fsm_replicas set;
 	const struct svc_topic_facts *facts;
 	const struct svc_layout_facts *layout;
+	struct svc_decision_search *decisions;
+	struct svc_condition *member_conditions; /* by fsm_members_position; `state` is NULL until one is needed */
 	struct fsm_cause cause;
 	const char *cause_text;   /* NULL if the cause is not known */
 	uint64_t absent_since_ms; /* Unix; 0 unless the leader is down */

@@ -116,13 +116,15 @@ static int create_topic(lua_State *L)
 static int decisions(lua_State *L)
 {
 	struct buf json = { 0 };
-	struct json_writer w = { .out = &json };
-	json_begin_object(&w);
-	decisions_list(control->shared.decisions, &(struct svc_decision_query){ .partition = -1, .limit = 100 }, &w);
-	json_end_object(&w);
+	struct svc_list_cursor cursor = { 0 };
+	buf_putc(&json, '[');
+	do {
+		decisions_list(control->shared.decisions, &(struct svc_decision_query){ .partition = -1, .limit = 100 },
+		               &cursor, &json);
+	} while (cursor.position);
+	buf_putc(&json, ']');
 	lua_push_json(L, str_of(buf_cstr(&json)));
 	buf_fini(&json);
-	lua_getfield(L, -1, "decisions");
 	return 1;
 }
 

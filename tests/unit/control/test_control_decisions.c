@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "control/lane/decisions.h"
+#include "service/service.h"
 
 struct scene {
 	struct rig *r;
@@ -53,12 +54,19 @@ static uint64_t add(struct scene *s, const char *reason, const struct decision_i
 
 static const char *list(struct scene *s, struct svc_decision_query q)
 {
-	struct json_writer w = { .out = &s->out };
+	struct svc_list_cursor cursor = { 0 };
 	buf_clear(&s->out);
-	json_begin_object(&w);
-	decisions_list(s->d, &q, &w);
-	json_end_object(&w);
+	do {
+		decisions_list(s->d, &q, &cursor, &s->out);
+	} while (cursor.position);
 	return buf_cstr(&s->out);
+}
+
+static bool find_latest(struct scene *s, enum policy_kind kind, struct str topic, uint32_t partition,
+                        raft_index applied, struct svc_last_word *out)
+{
+	struct svc_decision_search search = { .topic = topic, .partition_count = 3, .arena = &s->scratch };
+	return decisions_find_latest(s->d, kind, &search, partition, applied, out);
 }
 
 static size_t occurrences(const char *text, const char *part)
@@ -84,7 +92,7 @@ static void test_intents_hear_what_became_of_them(void **state)
 	scene_open(&s, *state);
 	const uint64_t n = add(&s, "why", items, 3);
 	assert_int_equal(occurrences(list(&s, all), "\"pending\""), 2);
-	assert_true(decisions_find_latest(s.d, POLICY_PLACEMENT, S("orders"), 2, 77, &word)); /* still pending */
+	assert_true(find_latest(&s, POLICY_PLACEMENT, S("orders"), 2, 77, &word)); /* still pending */
 	/* The second of those that were proposed is the third of all. */
 	decisions_settle(s.d, n, 1, 1, SVC_INTENT_APPLIED, NULL, 77);
 	assert_non_null(strstr(list(&s, all), "\"reason\":\"third\",\"outcome\":\"applied\",\"index\":77"));
@@ -99,16 +107,16 @@ static void test_intents_hear_what_became_of_them(void **state)
 	assert_int_equal(occurrences(list(&s, q), "\"id\""), 0);
 	q.member = S("b2"); /* who has a copy less */
 	assert_int_equal(occurrences(list(&s, q), "\"from\":\"b2\",\"to\":\"b1\""), 1);
-	assert_true(decisions_find_latest(s.d, POLICY_PLACEMENT, S("orders"), 2, 0, &word));
+	assert_true(find_latest(&s, POLICY_PLACEMENT, S("orders"), 2, 0, &word));
 	assert_string_equal(word.reason, "third");
 	assert_string_equal(word.id, "3-1");
-	assert_false(decisions_find_latest(s.d, POLICY_PLACEMENT, S("audit"), 2, 0, &word));
-	assert_false(decisions_find_latest(s.d, POLICY_DRAIN, S("orders"), 2, 0, &word));
+	assert_false(find_latest(&s, POLICY_PLACEMENT, S("audit"), 2, 0, &word));
+	assert_false(find_latest(&s, POLICY_DRAIN, S("orders"), 2, 0, &word));
 	/* Who made the change of an index: nobody who was refused, and no later run that had nothing to say of it. */
-	assert_false(decisions_find_latest(s.d, POLICY_PLACEMENT, S("orders"), 2, 78, &word));
+	assert_false(find_latest(&s, POLICY_PLACEMENT, S("orders"), 2, 78, &word));
 	decisions_settle(s.d, n, 1, 1, SVC_INTENT_APPLIED, NULL, 79);
 	add(&s, "nothing to do", NULL, 0);
-	assert_true(decisions_find_latest(s.d, POLICY_PLACEMENT, S("orders"), 2, 79, &word));
+	assert_true(find_latest(&s, POLICY_PLACEMENT, S("orders"), 2, 79, &word));
 	assert_string_equal(word.reason, "third");
 	scene_close(&s);
 }
@@ -208,10 +216,38 @@ static void test_the_newest_are_kept(void **state)
 	scene_close(&s);
 }
 
+static void test_decisions_can_expire_during_a_request(void **state)
+{
+	const struct decision_intent intent = { .topic = S("orders"), .partition = 1, .member = S("b1") };
+	struct svc_list_cursor cursor = { 0 };
+	struct svc_last_word word;
+	struct scene s;
+	scene_open(&s, *state);
+	struct svc_decision_search search = { .topic = S("orders"), .partition_count = 3, .arena = &s.scratch };
+	for (size_t i = 0; i < DECISIONS_MAX; i++)
+		add(&s, "old", &intent, 1);
+	decisions_list(s.d, &all, &cursor, &s.out);
+	const size_t first_step = cursor.listed;
+	assert_in_range(first_step, 1, DECISIONS_MAX / 10);
+	assert_true(decisions_find_latest(s.d, POLICY_PLACEMENT, &search, 1, 0, &word) && word.is_intent);
+	assert_true(decisions_find_latest(s.d, POLICY_PLACEMENT, &search, 0, 0, &word) && !word.is_intent);
+
+	for (size_t i = 0; i < DECISIONS_MAX; i++)
+		add(&s, "new", &intent, 1);
+	assert_false(decisions_find_latest(s.d, POLICY_PLACEMENT, &search, 1, 0, &word));
+	assert_false(decisions_find_latest(s.d, POLICY_PLACEMENT, &search, 1, 77, &word));
+	while (cursor.position)
+		decisions_list(s.d, &all, &cursor, &s.out);
+	assert_int_equal(cursor.listed, DECISIONS_MAX);
+	assert_int_equal(occurrences(buf_cstr(&s.out), "\"old\""), first_step);
+	scene_close(&s);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		CASE(test_intents_hear_what_became_of_them),
+		CASE(test_decisions_can_expire_during_a_request),
 		CASE(test_F06_a_new_term_drops_what_was_left),
 		CASE(test_idle_runs_are_counted),
 		CASE(test_views_are_a_sample),

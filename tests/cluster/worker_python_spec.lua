@@ -36,6 +36,41 @@ w = Extended([os.getenv("VEENA_URL")], "unused", ["jobs"], work)
 w.run()
 ]]
 
+local ROUTES_PROGRAM = [[
+import os, threading, time, veena
+
+def wait_until(test):
+    deadline = time.monotonic() + 30
+    while not test():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
+
+def address():
+    try:
+        return routes.lookup("a").addr
+    except veena.Error as error:
+        return error.code
+
+def move_to(addr):
+    client.request("POST", "/v1/cluster/members", {"id": "b1", "addr": addr})
+    wait_until(lambda: address() == addr)
+
+client = veena.Client.from_env()
+routes = veena.Routes("t")
+move_to("127.0.0.1:2")
+move_to("127.0.0.1:3")
+if os.fork() == 0:
+    move_to("127.0.0.1:4")
+    os._exit(0)
+assert os.wait()[1] == 0
+client.request("DELETE", "/v1/topics/t")
+wait_until(lambda: address() == "topic_not_found")
+client.request("POST", "/v1/topics", {"name": "t"})
+move_to("127.0.0.1:5")
+routes = None
+wait_until(lambda: threading.active_count() == 1)
+]]
+
 describe("the Python package", function()
 	local options = { nodes = 1, tls = true, auth = "secret-of-admin" }
 	harness.case("installs, reads the variables of client.env, and reports its shards", options, function(c)
@@ -61,6 +96,15 @@ describe("the Python package", function()
 		proc.kill(tonumber((wait_for(out, "pid (%d+)"))), proc.SIGTERM)
 		assert.equal(0, (wait()))
 		assert.equal("", route(n).leader)
+	end)
+
+	local without_partitions = { nodes = 1, flags = { "--own-partitions", "off" } }
+	harness.case("follows routes through a fork and a deletion, and then ends its thread", without_partitions, function(c)
+		local n, sh = c.nodes[1], shell(c)
+		n:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201)
+		n:post("/v1/topics", { name = "t" }, 201)
+		sh:write("program.py", ROUTES_PROGRAM)
+		sh:ok("PYTHONPATH=$OLDPWD/contrib/python /usr/bin/python3 -B program.py")
 	end)
 
 	harness.case("has a worker.py that reads client.env, and gives up a failing shard", options, function(c)

@@ -23,6 +23,7 @@ import (
 const (
 	connectTimeout = 2 * time.Second
 	streamSilence  = 15 * time.Second // A server sends a progress line every 10 seconds.
+	routesSilence  = 5 * time.Second  // On a stream of changed routes, it sends one every 2 to 3 seconds.
 	maxBodyBytes   = 16 << 20
 )
 
@@ -234,7 +235,7 @@ func (c *Client) Do(ctx context.Context, r Request, result any) error {
 
 // Event is a line of a watch.
 type Event struct {
-	Op     string          `json:"op"` // put, delete, synced or progress
+	Op     string          `json:"op"` // put, patch, delete, synced or progress
 	Index  uint64          `json:"index"`
 	Domain string          `json:"domain"`
 	Key    string          `json:"key"`
@@ -248,6 +249,23 @@ type Event struct {
 // handle returns an error, so its result is never nil. The next request then goes to another server. After silence,
 // the error wraps [os.ErrDeadlineExceeded].
 func (c *Client) Watch(ctx context.Context, r Request, handle func(Event) error) error {
+	return c.watch(ctx, r, streamSilence, handle)
+}
+
+// timedReader runs a timer while it waits for bytes, so neither a long line nor a slow handler counts as silence.
+type timedReader struct {
+	reader io.Reader
+	timer  *time.Timer
+	limit  time.Duration
+}
+
+func (r timedReader) Read(p []byte) (int, error) {
+	r.timer.Reset(r.limit)
+	defer r.timer.Stop()
+	return r.reader.Read(p)
+}
+
+func (c *Client) watch(ctx context.Context, r Request, maxSilence time.Duration, handle func(Event) error) error {
 	a := startAttempt(ctx)
 	wait := 2 * connectTimeout
 	if c.wasWatchLate.Load() {
@@ -260,8 +278,7 @@ func (c *Client) Watch(ctx context.Context, r Request, handle func(Event) error)
 		return c.finish(server, r, a.end(err))
 	}
 	defer response.Body.Close()
-	silence.Reset(streamSilence)
-	lines := bufio.NewScanner(response.Body)
+	lines := bufio.NewScanner(timedReader{response.Body, silence, maxSilence})
 	lines.Buffer(nil, maxBodyBytes)
 	for err == nil && lines.Scan() {
 		event := Event{Cluster: response.Header.Get("X-Veena-Cluster")}
@@ -271,9 +288,7 @@ func (c *Client) Watch(ctx context.Context, r Request, handle func(Event) error)
 				err = e
 			}
 		} else if err == nil {
-			silence.Stop()
 			err = handle(event)
-			silence.Reset(streamSilence)
 		}
 	}
 	if err == nil {

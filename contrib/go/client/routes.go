@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"sync/atomic"
 	"time"
 )
@@ -39,24 +40,55 @@ type Routes struct{ table atomic.Pointer[Table] }
 // Table returns the current routes without a lock or a request.
 func (r *Routes) Table() *Table { return r.table.Load() }
 
-var errLagging = errors.New("the server is behind the previous one")
+var (
+	errLagging  = errors.New("the server is behind the previous one")
+	errBadPatch = errors.New("the changed routes do not fit the table")
+)
+
+// addUnchanged completes a table that has only the routes of a patch.
+func (t *Table) addUnchanged(old *Table) error {
+	routes := append([]Route(nil), old.Routes...)
+	for _, route := range t.Routes {
+		if t.TopicID != old.TopicID || route.Partition < 0 || route.Partition >= len(routes) {
+			return errBadPatch
+		}
+		routes[route.Partition] = route
+	}
+	t.Routes = routes
+	return nil
+}
 
 func (r *Routes) apply(event Event) error {
-	if event.Op != "put" && event.Op != "delete" {
+	if event.Op != "put" && event.Op != "patch" && event.Op != "delete" {
 		return nil
 	}
 	old, table := r.Table(), &Table{cluster: event.Cluster, index: event.Index, outdated: make(chan struct{})}
 	if event.Cluster == old.cluster && event.Index < old.index {
 		return errLagging
 	}
-	if event.Op == "put" {
+	if event.Op != "delete" {
 		if err := json.Unmarshal(event.Record, table); err != nil {
+			return err
+		}
+	}
+	if event.Op == "patch" {
+		if err := table.addUnchanged(old); err != nil {
 			return err
 		}
 	}
 	r.table.Store(table)
 	close(old.outdated)
 	return nil
+}
+
+// streamRoutes follows one stream to its end.
+func (c *Client) streamRoutes(ctx context.Context, topic string, routes *Routes) error {
+	path := topicPath(topic) + "/routes/watch"
+	err := c.watch(ctx, Request{Path: path, Query: url.Values{"changes": {"true"}}}, routesSilence, routes.apply)
+	if Code(err) == "bad_parameter" { // A server before 0.5.0 sends only whole tables.
+		return c.Watch(ctx, Request{Path: path}, routes.apply)
+	}
+	return err
 }
 
 // WatchRoutes returns once it has the topic's routes, and keeps them current until ctx ends.
@@ -69,7 +101,7 @@ func (c *Client) WatchRoutes(ctx context.Context, topic string) (*Routes, error)
 	routes.table.Store(empty)
 	go func() {
 		for ctx.Err() == nil {
-			err := c.Watch(ctx, Request{Path: topicPath(topic) + "/routes/watch"}, routes.apply)
+			err := c.streamRoutes(ctx, topic, routes)
 			if Code(err) == "topic_not_found" {
 				c.server.Add(1)
 				// The deletion may have happened between two streams.

@@ -10,7 +10,7 @@ import re
 import ssl
 import urllib.error
 import urllib.request
-from typing import Any, Mapping, Sequence
+from typing import Any, Callable, Iterator, Mapping, NoReturn, Sequence
 
 DEFAULT_URL = "http://127.0.0.1:7942"
 TIMEOUT_S = 3.0
@@ -21,6 +21,7 @@ class Error(Exception):
 
     def __init__(self, message: str, code: str = "unreachable", status: int | None = None) -> None:
         super().__init__(f"{message} ({code})")
+        self.message = message
         self.code = code
         self.status = status
 
@@ -99,36 +100,58 @@ class Client:
 
         After a server has failed, the next request goes to another.
         """
+        with self._open(method, path, body, headers or {}, timeout) as response:
+            return json.loads(response.read() or "{}")
+
+    def watch(self, path: str, handle: Callable[[Any], None], *, timeout: float) -> NoReturn:
+        """Opens a stream once, and calls `handle` for each event, with the cluster's id added as "cluster".
+
+        Raises Error when the stream ends or is silent for `timeout` seconds. The next request goes to another server.
+        """
+        with self._open("GET", path, None, {}, timeout) as response:
+            for line in response:
+                event = json.loads(line)
+                if event["op"] == "error":
+                    raise Error(event["error"], event["code"], 503)
+                handle({**event, "cluster": response.headers["X-Veena-Cluster"]})
+            raise Error("the stream has ended")
+
+    @contextlib.contextmanager
+    def _open(self, method: str, path: str, body: object, headers: Mapping[str, str], timeout: float) -> Iterator[Any]:
+        """Yields a successful response. A failure while the caller reads it counts as the server's too."""
         self._reload_files()
         server = self._server
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.urls[server] + path, data, method=method)
         secrets = {"Authorization": self._authorization} if self._authorization else {}
-        for name, value in {"Content-Type": "application/json", **secrets, **(headers or {})}.items():
+        for name, value in {"Content-Type": "application/json", **secrets, **headers}.items():
             request.add_unredirected_header(name, value)
         try:
-            return self._send(request, timeout)
+            with self._send(request, timeout) as response:
+                yield response
         except Error as error:
             if error.status is None or error.status >= 500 or error.status == 401:
                 self._server = (server + 1) % len(self.urls)
             raise
 
-    def _send(self, request: urllib.request.Request, timeout: float) -> Any:
+    @contextlib.contextmanager
+    def _send(self, request: urllib.request.Request, timeout: float) -> Iterator[Any]:
         try:
             try:
                 response = self._opener.open(request, timeout=timeout)
             except urllib.error.HTTPError as rejection:
                 response = rejection
             with response:
+                status = response.status
                 # A proxy's 404 must not make a worker believe that veena has forgotten it.
                 if "X-Veena-Node" not in response.headers:
-                    raise Error(f"{request.host}: HTTP status {response.status} is not a response of veena")
-                body = json.loads(response.read() or "{}")
+                    raise Error(f"{request.host}: HTTP status {status} is not a response of veena")
+                if status >= 300:
+                    body = json.loads(response.read() or "{}")
+                    raise Error(body.get("error", f"HTTP status {status}"), body.get("code", ""), status)
+                yield response
         except (OSError, http.client.HTTPException, ValueError) as error:
             raise Error(f"{request.host}: {error}") from error
-        if response.status >= 300:
-            raise Error(body.get("error", f"HTTP status {response.status}"), body.get("code", ""), response.status)
-        return body
 
     def _reload_files(self) -> None:
         """Keeps a file's last contents while it is missing or incomplete, as it may be during a replacement."""

@@ -2,14 +2,17 @@
 from __future__ import annotations
 
 import threading
-import time
 import urllib.parse
+import weakref
 import zlib
 from dataclasses import dataclass
+from typing import Any
 
 from .client import Client, Error
 
-REFRESH_WAIT_S = 0.25  # After this, a lookup uses the last routes while the request goes on.
+SILENCE_S = 5.0  # A stream of changed routes has a line every 2 to 3 seconds,
+OLD_SILENCE_S = 15.0  # and a stream of whole tables every 10.
+RETRY_S, REFUSED_RETRY_S = 0.2, 1.0
 
 
 def shard_of(key: str | bytes, count: int) -> int:
@@ -31,47 +34,105 @@ class Route:
 
 
 class Routes:
-    """A topic's routes, which a lookup reads again once they are `max_age` seconds old. Threads may share one.
+    """A topic's routes, which a background thread keeps current. Threads may share one, and it survives a fork.
 
     The constructor raises Error if it cannot read them. Later, the last routes apply while no server is reachable.
+    The thread ends once the object has been garbage collected.
     """
 
-    def __init__(self, topic: str, client: Client | None = None, *, max_age: float = 1.0) -> None:
-        self._client = client or Client.from_env()
-        self._path = f"/v1/topics/{urllib.parse.quote(topic, safe='')}/routes"
-        self._max_age = max_age
-        self._refreshing = threading.Lock()
-        self._table: list[Route] | Error = self._fetch()
-        self._read_at = time.monotonic()
+    def __init__(self, topic: str, client: Client | None = None) -> None:
+        self._follower = _Follower(topic, client or Client.from_env())
+        self._starting = threading.Lock()
+        self._thread = self._follower.start()
+        weakref.finalize(self, self._follower.stopped.set)
 
     def lookup(self, key: str | bytes) -> Route:
         """Returns the route of the key's shard. Raises Error if veena refuses, as it does for a deleted topic."""
-        if time.monotonic() - self._read_at >= self._max_age and self._refreshing.acquire(blocking=False):
-            thread = threading.Thread(target=self._refresh, daemon=True)
-            thread.start()
-            thread.join(REFRESH_WAIT_S)
-        table = self._table
+        if not self._thread.is_alive():  # A forked process does not inherit the thread.
+            with self._starting:
+                if not self._thread.is_alive():
+                    self._thread = self._follower.start()
+        table = self._follower.table
         if isinstance(table, Error):
-            raise table.with_traceback(None)
+            # Raise a copy, because a traceback on the stored error would keep this object alive.
+            raise Error(table.message, table.code, table.status)
         return table[shard_of(key, len(table))]
 
-    def _refresh(self) -> None:
+
+def _parse_routes(record: Any) -> list[Route]:
+    return [Route(r["partition"], r["leader"], r["addr"], r["alive"], r.get("token", 0)) for r in record["routes"]]
+
+
+class _Stopped(Exception):
+    """Ends a stream without counting as a failure of its server."""
+
+
+class _Follower:
+    """Applies a topic's stream to `table`. It holds no reference to its Routes, which could then never be collected."""
+
+    def __init__(self, topic: str, client: Client) -> None:
+        self._client = client
+        self._path = f"/v1/topics/{urllib.parse.quote(topic, safe='')}/routes"
+        self._cluster, self._index = "", 0
+        self.stopped = threading.Event()
+        self.table: list[Route] | Error = self._fetch()  # Unlike a stream, this works without a quorum.
+
+    def start(self) -> threading.Thread:
+        thread = threading.Thread(target=self._run, name="veena-routes", daemon=True)
+        thread.start()
+        return thread
+
+    def _run(self) -> None:
+        while not self.stopped.is_set():
+            try:
+                self._follow_stream()
+            except _Stopped:
+                return
+            except Error as error:
+                if error.is_refusal:
+                    self._confirm_refusal()
+                self.stopped.wait(REFUSED_RETRY_S if error.is_refusal else RETRY_S)
+
+    def _follow_stream(self) -> None:
         try:
-            self._table = self._fetch()
+            self._client.watch(self._path + "/watch?changes=true", self._apply, timeout=SILENCE_S)
+        except Error as error:
+            if error.code != "bad_parameter":  # A server before 0.5.0 sends only whole tables.
+                raise
+        self._client.watch(self._path + "/watch", self._apply, timeout=OLD_SILENCE_S)
+
+    def _apply(self, event: Any) -> None:
+        if self.stopped.is_set():
+            raise _Stopped
+        if event["op"] not in ("put", "patch", "delete"):
+            return
+        if event["cluster"] == self._cluster and event["index"] < self._index:
+            raise Error("the server is behind the previous one")
+        self._cluster, self._index = event["cluster"], event["index"]
+        if event["op"] == "put":
+            self.table = _parse_routes(event["record"])
+        elif event["op"] == "delete":
+            self.table = Error("the topic was deleted", "topic_not_found", 404)
+        else:
+            for route in _parse_routes(event["record"]):
+                if isinstance(self.table, Error) or not 0 <= route.shard < len(self.table):
+                    raise Error("the changed routes do not fit the table")
+                self.table[route.shard] = route
+
+    def _confirm_refusal(self) -> None:
+        """A refused stream alone cannot tell a deleted topic from a server that lags."""
+        try:
+            self.table = self._fetch()
         except Error as error:
             if error.is_refusal:
-                self._table = error
-        finally:
-            self._read_at = time.monotonic()
-            self._refreshing.release()
+                self.table = error
 
     def _fetch(self) -> list[Route]:
         query = ""
         failures = 0
         while True:
             try:
-                routes = self._client.request("GET", self._path + query)["routes"]
-                return [Route(r["partition"], r["leader"], r["addr"], r["alive"], r.get("token", 0)) for r in routes]
+                return _parse_routes(self._client.request("GET", self._path + query))
             except Error as error:
                 failures += 1
                 if error.code == "topic_not_found" and not query:

@@ -218,6 +218,7 @@ $(foreach v,$(VARIANTS),$(foreach f,$(FOLDERS),$(eval $(call archive_rules,$v,$f
 include $(shell find $(VARIANTS:%=$(B)/%) -name '*.d' 2>/dev/null)
 
 PARTS_MK := contrib/deps.mk contrib/packaging.mk tests/tests.mk tests/fuzz/fuzz.mk tests/model/model.mk tests/bench/bench.mk \
+	tests/bench/cost/cost.mk \
 	tests/lint/lint.mk tests/check.mk contrib/redis/redis.mk contrib/go/go.mk tests/limp/limp.mk tests/mutation/mutation.mk \
 	tests/workers/workers.mk tests/journeys/journeys.mk
 include $(PARTS_MK)

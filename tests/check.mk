@@ -63,6 +63,7 @@ exit 60 lint/hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
 busted 900 policies-asan/spec LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(call LUA_PATHS,asan) $(BUSTED) \
 	--filter-out=checker $1 $(SPECS)
 counts 900 instructions/micro BENCH=$(B)/release/bench nice $(LUA) tests/bench/micro.lua
+counts 900 instructions/turns nice env $(count_turns)
 endef
 
 define plan_sanitized_units
@@ -149,7 +150,8 @@ test-run check-run: override OLD_TREE :=
 test-build: all $(QUICK_UNITS) $(CLUSTER_HELPERS)
 check-build: test-build $(CHECK_UNITS)
 check-extended-build: all $(CLUSTER_HELPERS) $(OLD_VEENAD) $(ASAN_UNITS) $(TSAN_UNITS) $(REPLAYS) \
-	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(API_TABLES) $(B)/sim/simulator
+	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(API_TABLES) $(B)/sim/simulator \
+	$(B)/release/bench/turns
 check-both-build: check-build check-extended-build
 faults-build: check-both-build $(call all_units_of,release) $(EARLIER_TREES:%=%/build/veenad)
 

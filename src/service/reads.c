@@ -95,7 +95,8 @@ static void read_step(struct svc_task *t, enum svc_wake why)
 
 	svc_read_answer(t->svc, &t->rq, partial);
 	if (partial->status == 0) {
-		svc_backlog_add(t, why, false); /* It goes after the requests that already wait. */
+		/* It goes before the requests that have not begun, or every step would wait for the whole queue. */
+		svc_backlog_add(t, why, true);
 		return;
 	}
 	struct svc_answer a = *partial; /* Copy first: the task's arena is freed before the response is sent. */

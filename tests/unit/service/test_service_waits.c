@@ -112,6 +112,32 @@ static void test_probes_overtake_the_backlog(void **state)
 	assert_answer(&other, 200, "");
 }
 
+static void list_in_three_steps(void *arg, const struct svc_decision_query *q, struct svc_list_cursor *cursor,
+                                struct buf *out)
+{
+	(void)arg;
+	(void)q;
+	assert_int_equal(other.count, 0);
+	buf_put_u64(out, ++cursor->listed);
+	cursor->position = 3 - cursor->listed;
+}
+
+static void test_a_read_in_steps_ends_before_queued_requests_begin(void **state)
+{
+	(void)state;
+	other.count = 0;
+	svc_set_control(&(struct svc_control_hooks){ .decisions = list_in_three_steps });
+	ask(SVC_DECISION_LIST, NULL, NULL, &first);
+	assert_int_equal(first.count, 0);
+	svc_limit_turns(world.svc[0]);
+	world.svc[0]->backlog.turn_ends_ns = 1;
+	ask(SVC_TOPIC_LIST, NULL, NULL, &other);
+	while (svc_has_backlog(world.svc[0]))
+		turn();
+	assert_string_equal(first.body, "{\"decisions\":[123]}\n");
+	svc_set_control(&(struct svc_control_hooks){ 0 });
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -119,6 +145,7 @@ int main(void)
 		CASE(test_a_new_shard_wakes_only_its_worker),
 		CASE(test_lost_changes_wake_every_poll),
 		CASE(test_probes_overtake_the_backlog),
+		CASE(test_a_read_in_steps_ends_before_queued_requests_begin),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

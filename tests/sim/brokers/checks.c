@@ -160,7 +160,8 @@ static void check_store(const struct metadata *before, const struct metadata *no
 	stores[number] = registration->store_id;
 }
 
-/* Each start registers once, and never after a later start has. */
+/* Each start registers once, and never replaces a later start. Once the member is removed there is nothing to replace,
+ * and a delayed first request cannot be told from that of a new broker with the same id. */
 static void check_registration(const struct call *c)
 {
 	static struct {
@@ -170,10 +171,11 @@ static void check_registration(const struct call *c)
 	const int number = c->from->number;
 	const struct str text = body_field(c->request.body, "session");
 	const uint64_t session = text.len ? strtoull(text.p, NULL, 16) : 0;
-	if (session && last[number].timeline == fleet.timeline && c->run < last[number].run)
+	const bool replaces_session =
+	    session && last[number].timeline == fleet.timeline && set_has(fleet.metadata->previous->members, number);
+	if (replaces_session && c->run < last[number].run)
 		world_fail("two owners: a late registration of %s replaces that of a later start", c->from->name);
-	if (session && last[number].timeline == fleet.timeline && session == last[number].session &&
-	    set_has(fleet.metadata->previous->members, number))
+	if (replaces_session && session == last[number].session)
 		world_fail("not served: a repeated registration of %s counts as a restart", c->from->name);
 	last[number].run = c->run;
 	last[number].timeline = fleet.timeline;

@@ -248,10 +248,16 @@ static void inject_faults(enum disaster disaster)
 
 /* ---- Every partition is served again ---- */
 
+/* A broker that slept through a restore still has its old session, and its report will start another hold. */
+static bool has_rejoined(const struct process *s)
+{
+	return s->registered && s->view && s->view->timeline == fleet.timeline && !s->inventory_wanted;
+}
+
 static const char *find_unserved(void)
 {
 	for (int i = 0; i < fleet.count; i++)
-		if (!fleet.brokers[i].process.registered || !set_has(fleet.metadata->members, i))
+		if (!has_rejoined(&fleet.brokers[i].process) || !set_has(fleet.metadata->members, i))
 			return fleet.brokers[i].name;
 	if (fleet.metadata->recovery)
 		return "the recovery hold";

@@ -46,7 +46,8 @@ bench-rule: all $(BENCH_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/flee
 
 .PHONY: deps-fleet
 deps-fleet:
-	@command -v etcd >/dev/null || { echo "etcd is missing: run make deps-peers, or pass BUILDS='old new'" >&2; exit 2; }
+	@command -v "$${ETCD:-etcd}" >/dev/null && command -v h2load >/dev/null || \
+		{ echo "etcd or h2load is missing: run make deps-peers, or pass BUILDS='old new'" >&2; exit 2; }
 
 .PHONY: bench-agent
 bench-agent: all $(OLD_VEENAD) $(B)/release/lib/proc.so ## Benchmark a large agent against the last release (REPLICAS=10000)

@@ -1,8 +1,8 @@
 -- veena as the controller of a fleet, beside the previous release and etcd. docs/benchmarks.md lists the options.
 
 local brokers = require "bench.brokers"
+local grpc = require "bench.grpc"
 local harness = require "cluster.harness"
-local mime = require "mime"
 local new_results = require "bench.results"
 local rivals = require "bench.rivals"
 local steps = require "bench.steps"
@@ -96,9 +96,11 @@ local parts = {}
 
 function parts.create(f)
 	f:flush()
+	local cpu = f:leader_cpu_s()
 	f:time_change("create", f.partitions, f.fleet.call, f.fleet, "create", f.partitions // f.per_topic, f.per_topic, 3)
+	f.record("create, leader CPU us per partition", 1e6 * (f:leader_cpu_s() - cpu) / f.partitions)
 	f.record("anonymous memory after create, MiB", anonymous_mib(f.leader))
-	tasks.sleep(10) -- for the first load reports
+	tasks.sleep(10) -- for the load reports of the new partitions
 	f:settle(60)
 end
 
@@ -236,34 +238,11 @@ function parts.delete(f)
 	end)
 end
 
--- etcd only stores one assignment per new leader, and sends them to a watcher on another server.
+-- etcd only stores one assignment for each new leader. It decides nothing and has no watchers.
 local function run_etcd(c, count, value, record)
 	local nodes = rivals.etcd(c, SERVERS)
-	local leader, bodies, seen = rivals.etcd_leader(nodes), {}, nil
-	for first = 1, count, ETCD_BATCH do
-		local puts = {}
-		for i = first, math.min(first + ETCD_BATCH - 1, count) do
-			puts[#puts + 1] = ('{"requestPut":{"key":"%s","value":"%s"}}'):format(mime.b64("p/" .. i), (mime.b64(value)))
-		end
-		bodies[#bodies + 1] = '{"success":[' .. table.concat(puts, ",") .. "]}"
-	end
-	tasks.spawn(function()
-		local request = { create_request = { key = mime.b64("p/"), range_end = (mime.b64("p0")) } }
-		tasks.stream(nodes[nodes[1] == leader and #nodes or 1].port, "POST", "/v3/watch", request, nil, function(text)
-			local at = 0
-			seen = seen or text:find('"created"', 1, true) and 0
-			while true do
-				at = text:find('{"kv"', at + 1, true)
-				if not at then return end
-				seen = seen + 1
-			end
-		end)
-	end)
-	tasks.await("etcd's watch", function() return seen end)
-	steps.time({ servers = nodes }, record, "rack loss", function()
-		tasks.each(#bodies, 8, function(i) assert(tasks.request(leader.port, "POST", "/v3/kv/txn", bodies[i]) == 200) end)
-		tasks.await("etcd's events", function() return seen >= count end)
-	end)
+	steps.time({ servers = nodes }, record, "rack loss", grpc.run, c, rivals.etcd_leader(nodes).port,
+		grpc.transaction(ETCD_BATCH, value), ("-m 8 -n %d"):format(math.ceil(count / ETCD_BATCH)))
 end
 
 local function run_veena(c, build, size, record)

@@ -3,10 +3,12 @@
 --   make bench-peers                      all parts, about 20 minutes
 --   make bench-peers PART='reads idle'    these alone: writes one reads million failover state idle
 --   make bench-peers BRIEF=1              does it run to its end? its figures say nothing
+--   make bench-peers ETCD=PATH            compare with this etcd instead of Debian's
 --
 -- What bare bounds answer is measured by `make bench`, what a snapshot costs by `make bench-snapshot`.
 
 local socket = require "socket"
+local grpc = require "bench.grpc"
 local harness = require "cluster.harness"
 local measure = require "bench.measure"
 local rivals = require "bench.rivals"
@@ -24,7 +26,6 @@ local CREATE = '{"name":"bench-%","partitions":3}'
 local ALTER = { method = "PATCH", target = "/v1/topics/bench-%", body = '{"retention_ms":3600000#}' }
 local PUT = { method = "POST", target = "/v3/kv/put", body = '{"key":"@","value":"' .. ("cmV0ZW50aW9u"):rep(20) .. '"}',
 	tries = 5 } -- on a full machine etcd changes its leader now and then, and refuses what is under way
-local RANGE = '{"key":"@","serializable":%s}'
 
 -- A side of a comparison: what it asks of whom, and more that belongs to it.
 local function side(name, port, question, more)
@@ -54,17 +55,11 @@ measure.part("writes", { flags = ONE_THREAD }, function(c)
 	fill(first.port, PUT)
 	c:settle()
 	local ours = side("veena", leader.http_port, ALTER, { pids = measure.pids_of(c.nodes) })
-	local theirs = side("etcd", first.port, PUT, { pids = measure.pids_of(etcd) })
+	local theirs = grpc.side(c, first.port, grpc.PUT, measure.pids_of(etcd))
 	local r = measure.compare("durable writes, three nodes", { ours, theirs }, { connections = 64 })
-	goal("writes, 64 connections: rate against etcd over HTTP", r.rate, 4)
+	goal("writes, 64 connections: rate against etcd", r.rate, 3)
 	goal_most("writes, 64 connections: p99 against etcd", r.p99, 0.25)
 	goal_most("writes, 64 connections: processor time of all nodes against etcd", r.cpu, 0.25)
-
-	local grpc = { name = "gRPC", ask = function(connections)
-		return rivals.grpc_puts(c, first.port, connections, measure.seconds)
-	end }
-	r = measure.compare("durable writes, three nodes, etcd over gRPC", { ours, grpc }, { connections = 64 })
-	goal("writes, 64 connections: rate against etcd over gRPC", r.rate, 3)
 	r = measure.compare("durable writes, three nodes", { ours, theirs }, { connections = 1 })
 	goal_most("writes, 1 connection: p50 against etcd", r.p50, 0.6)
 	r = measure.compare("durable writes at a follower and at the leader",
@@ -77,7 +72,7 @@ measure.part("writes", { flags = ONE_THREAD }, function(c)
 			('{"name":"made-%.0f-#","partitions":3}'):format(proc.now_ms()))
 	end
 	r = measure.compare("creates of three placed partitions against puts",
-		{ { name = "veena", ask = creates }, side("etcd", first.port, PUT) }, { connections = 64 })
+		{ { name = "veena", ask = creates }, theirs }, { connections = 64 })
 	goal("creates of 3 placed partitions: rate against etcd's puts", r.rate, 1.5)
 end)
 
@@ -87,8 +82,9 @@ measure.part("one", { nodes = 1, alone = true, flags = ONE_THREAD }, function(c)
 	fill_topics(c.nodes[1])
 	fill(etcd.port, PUT)
 	local ours = side("veena", c.nodes[1].http_port, ALTER)
-	local r = measure.compare("durable writes, one node", { ours, side("etcd", etcd.port, PUT) }, { connections = 64 })
-	goal("writes, one node: rate against etcd over HTTP", r.rate, 4)
+	local theirs = grpc.side(c, etcd.port, grpc.PUT, { etcd.pid })
+	local r = measure.compare("durable writes, one node", { ours, theirs }, { connections = 64 })
+	goal("writes, one node: rate against etcd", r.rate, 4)
 	-- redis-benchmark speaks its protocol; each side has its own client.
 	local sets = { name = "Redis", ask = function(connections)
 		return rivals.redis_sets(redis, connections, sized(30000, 1000), measure.names)
@@ -138,15 +134,14 @@ measure.part("reads", { flags = ONE_THREAD }, function(c)
 	fill_topics(leader)
 	fill(first.port, PUT)
 	c:settle()
-	local function ranges(port, serializable)
-		return side("etcd", port, PUT, { target = "/v3/kv/range", body = RANGE:format(serializable) })
-	end
+	grpc.run(c, first.port, grpc.PUT, "-n 1")
+	local function ranges(port, call) return grpc.side(c, port, call, measure.pids_of(etcd)) end
 	local get = { method = "GET", target = "/v1/topics/bench-%" }
 	local ours = side("veena", follower.http_port, get)
-	local r = measure.compare("local reads", { ours, ranges(etcd[1].port, "true") }, { connections = 64 })
+	local r = measure.compare("local reads", { ours, ranges(etcd[1].port, grpc.LOCAL_GET) }, { connections = 64 })
 	goal("local GET: rate against etcd's serializable range", r.rate, 9)
 	r = measure.compare("strong reads at the leader", { side("veena", leader.http_port, get,
-		{ target = get.target .. "?consistency=strong" }), ranges(first.port, "false") }, { connections = 64 })
+		{ target = get.target .. "?consistency=strong" }), ranges(first.port, grpc.LINEARIZABLE_GET) }, { connections = 64 })
 	goal("strong GET at the leader: rate against etcd's linearizable range", r.rate, 4)
 	for _, node in ipairs(etcd) do node:stop(proc.SIGKILL) end
 	local nginx = rivals.nginx(c, measure.names, follower:get("/v1/topics/bench-1", 200).body)
@@ -308,9 +303,9 @@ measure.part("state", { nodes = 1, alone = true, flags = NO_SNAPSHOTS }, functio
 	node:wait_ready()
 	local etcd = rivals.etcd(c, 1)[1]
 	local function memory(what, most)
-		local ours, theirs = measure.memory_mib(node.pid, "RssAnon"), measure.memory_mib(etcd.pid, "VmRSS")
-		say("memory, %s: veena %.1f MiB anonymous, etcd %.1f MiB resident", what, ours, theirs)
-		goal_most("anonymous memory, " .. what .. ": against etcd's resident size", ours / theirs, most)
+		local ours, theirs = measure.memory_mib(node.pid, "VmRSS"), measure.memory_mib(etcd.pid, "VmRSS")
+		say("resident memory, %s: veena %.1f MiB, etcd %.1f MiB", what, ours, theirs)
+		goal_most("resident memory, " .. what .. ": against etcd", ours / theirs, most)
 	end
 	memory("empty", 0.5)
 	fill_topics(node, count)

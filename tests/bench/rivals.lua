@@ -5,6 +5,7 @@
 --   rivals.redis(c), rivals.nginx(c, ...)  the port
 --
 -- They keep their defaults but for ports and folders; for a failover etcd gets veena's election timeout.
+-- ETCD names another etcd program, such as a current release.
 
 local harness = require "cluster.harness"
 local measure = require "bench.measure"
@@ -14,6 +15,8 @@ local http, proc = harness.http, harness.proc
 local rivals = {}
 
 -- ---- etcd ----
+
+local ETCD = os.getenv("ETCD") or "etcd"
 
 local Etcd = {}
 Etcd.__index = Etcd
@@ -38,7 +41,7 @@ function rivals.etcd(c, count, election_ms)
 	for i = 1, count do
 		local port = ports[2 * i - 1]
 		local client, peer = "http://127.0.0.1:" .. port, "http://127.0.0.1:" .. ports[2 * i]
-		nodes[i] = setmetatable({ cluster = c, port = port, argv = { "etcd", "--name", "e" .. i,
+		nodes[i] = setmetatable({ cluster = c, port = port, argv = { ETCD, "--name", "e" .. i,
 			"--data-dir", c.dir .. "/e" .. i .. "-" .. port, "--listen-client-urls", client, "--advertise-client-urls", client,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", table.concat(cluster, ","), "--election-timeout", tostring(election_ms or 1000),
@@ -46,6 +49,7 @@ function rivals.etcd(c, count, election_ms)
 		nodes[i]:start()
 	end
 	for _, node in ipairs(nodes) do measure.wait_listening(node.port) end
+	measure.say("etcd %s", assert(http.request(nodes[1].port, "GET", "/version", nil, nil, 20)).json.etcdserver)
 	return nodes
 end
 
@@ -56,26 +60,6 @@ function rivals.etcd_leader(nodes)
 			if r and r.json and r.json.leader == r.json.header.member_id then return node end
 		end
 	end)
-end
-
--- Puts over gRPC from that many connections: h2load speaks HTTP/2, and a call is one POST of one message. It has one
--- body, so one key is put all the time; that key's version counts what really was put.
-function rivals.grpc_puts(c, port, connections, seconds)
-	local key, value = "grpc", ("v"):rep(240)
-	local message = "\x0a" .. string.pack("s1", key) .. "\x12\xf0\x01" .. value -- PutRequest: key = 1, value = 2
-	local path = c.dir .. "/put"
-	assert(assert(io.open(path, "wb")):write(string.pack(">Bs4", 0, message))):close()
-	local function version()
-		local r = assert(http.request(port, "POST", "/v3/kv/range", { key = "Z3JwYw==" })) -- "grpc"
-		return r.json.kvs and tonumber(r.json.kvs[1].version) or 0
-	end
-	local before = version()
-	local pipe = assert(io.popen(("h2load -c %d -D %dms -d '%s' -H 'content-type: application/grpc' -H 'te: trailers'"
-		.. " http://127.0.0.1:%d/etcdserverpb.KV/Put"):format(connections, seconds * 1000 // 1, path, port)))
-	local text = pipe:read("a")
-	assert(pipe:close(), text)
-	local took, milli = text:match("finished in ([%d.]+)(m?)s")
-	return { rate = (version() - before) / tonumber(took) * (milli == "m" and 1000 or 1) }
 end
 
 -- ---- Redis ----

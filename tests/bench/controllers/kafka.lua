@@ -5,8 +5,9 @@ local jvm = require "bench.controllers.jvm"
 
 local CLUSTER_ID, FIRST_CONTROLLER = "dmVlbmEtYmVuY2htYXJrcw", 9000
 -- The options of Kafka's start scripts, with a larger heap, no minimum for it, and a full collection on request.
+-- At its default level, INFO, Kafka logs a line for each partition, which can halve its speed.
 local OPTIONS = "-Xmx4G -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 "
-	.. "-XX:MaxInlineLevel=15 -Dlog4j2.level=INFO "
+	.. "-XX:MaxInlineLevel=15 -Dlog4j2.level=WARN "
 local COMMON = [[
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
@@ -14,7 +15,7 @@ min.insync.replicas=2
 ]]
 local TIMEOUTS = "broker.session.timeout.ms=%d\ncontroller.quorum.fetch.timeout.ms=%d\n" -- A fetch waits 500 ms.
 
-local kafka = { detection = "because its session has timed out", warm_up_partitions = 10000, warm_ups = 3 }
+local kafka = { warm_up_partitions = 10000, warm_ups = 3 }
 
 local function new_server(c, id, port, settings)
 	local path = jvm.write(("%s/kafka-%d.properties"):format(c.dir, id),

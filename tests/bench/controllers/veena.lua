@@ -2,7 +2,7 @@
 
 local brokers = require "bench.brokers"
 
-local veena = { detection = "broker.silent", warm_ups = 0 }
+local veena = { warm_ups = 0 }
 
 function veena.start(c, ids, timeouts)
 	if timeouts then

@@ -85,7 +85,8 @@ func (b *broker) join() {
 	go p.every(heartbeatInterval, p.heartbeat)
 	go p.every(heartbeatInterval, p.findDue)
 	if *reportsLoad {
-		go p.every(loadInterval, p.sendLoad)
+		p.sendLoad() // Placement avoids a broker that has not reported yet.
+		go p.every(loadInterval, func() { p.sleep(p.sendLoad()) })
 	}
 	<-isSynced
 }
@@ -140,7 +141,7 @@ func (p *process) heartbeat() {
 	}
 }
 
-func (p *process) sendLoad() {
+func (p *process) sendLoad() (minInterval time.Duration) {
 	var items []string
 	size := 1e9 + time.Now().Unix()%1e6
 	p.mu.Lock()
@@ -153,7 +154,7 @@ func (p *process) sendLoad() {
 		post(p.path+"/stats", p.session, []byte(`{"partitions":[`+strings.Join(items[:maxItems], ",")+"]}"))
 	}
 	_, response := post(p.path+"/stats", p.session, []byte(`{"partitions":[`+strings.Join(items, ",")+"]"+own+"}"))
-	p.sleep(time.Duration(number(field(response, `"min_interval_s":`))) * time.Second)
+	return time.Duration(number(field(response, `"min_interval_s":`))) * time.Second
 }
 
 // watch keeps a stream open. The brokers' streams are spread over the servers.

@@ -169,8 +169,7 @@ static void check_starts(const struct observer *o, struct subject *s)
 	struct fsm_place at;
 	uint32_t overdue = 0, timed = 0, newer = 0;
 	const int rc = fsm_conditions_open(&it, o->v->txn, REPLICA_UNCONFIRMED, s->m->id);
-	while (rc == 0 && fsm_place_next(&it, &at) == 0 &&
-	       fsm_get_condition(o->v->txn, REPLICA_UNCONFIRMED, s->m->id, at.topic, at.partition, &row)) {
+	while (rc == 0 && fsm_conditions_next(&it, &at, &row)) {
 		if (fsm_has_reported(&s->m->observed, REPLICA_STARTING) &&
 		    fsm_get_condition(o->v->txn, REPLICA_STARTING, s->m->id, at.topic, at.partition, NULL))
 			continue;

@@ -158,6 +158,26 @@ static LUA_JUMPS int quicksort(lua_State *L)
 
 enum { COMPARATOR = 2, VALUES }; /* stack slots during a merge sort */
 
+/* Returns the values by position if they are all integers and there is no comparator. C compares those far faster. */
+static LUA_JUMPS const lua_Integer *read_integers(lua_State *L, int n)
+{
+	if (!lua_isnil(L, COMPARATOR))
+		return NULL;
+	lua_Integer *integers = NULL;
+	for (int i = 1; i <= n; i++) {
+		lua_rawgeti(L, VALUES, i);
+		const bool is_integer = lua_isinteger(L, -1);
+		const lua_Integer value = is_integer ? lua_tointeger(L, -1) : 0;
+		lua_pop(L, 1);
+		if (!is_integer)
+			return NULL;
+		if (!integers)
+			integers = lua_newuserdatauv(L, ((size_t)n + 1) * sizeof(*integers), 0);
+		integers[i] = value;
+	}
+	return integers;
+}
+
 static LUA_JUMPS bool is_less(lua_State *L, int a, int b)
 {
 	bool less;
@@ -185,6 +205,19 @@ static LUA_JUMPS void merge(lua_State *L, int *order, int middle, int end, int *
 		order[out] = right < end && is_less(L, order[right], scratch[left]) ? order[right++] : scratch[left++];
 }
 
+static LUA_JUMPS void merge_integers(lua_State *L, const lua_Integer *values, int *order, int middle, int end,
+                                     int *scratch)
+{
+	int out = 0, comparisons = 0;
+	memcpy(scratch, order, (size_t)middle * sizeof(*order));
+	for (int left = 0, right = middle; left < middle; out++) {
+		comparisons += right < end;
+		order[out] =
+		    right < end && values[order[right]] < values[scratch[left]] ? order[right++] : scratch[left++];
+	}
+	sandbox_charge(L, (uint64_t)comparisons);
+}
+
 /* Lua's quicksort picks pivots by the clock, so it orders ties differently from run to run. This sort is stable. */
 static LUA_JUMPS int merge_sort(lua_State *L)
 {
@@ -197,12 +230,18 @@ static LUA_JUMPS int merge_sort(lua_State *L)
 	luaL_argexpected(L, lua_isnil(L, COMPARATOR) || lua_isfunction(L, COMPARATOR), COMPARATOR, "function");
 	lua_createtable(L, n, 0);
 	copy_range(L, 1, n, VALUES, 1, false);
+	const lua_Integer *integers = read_integers(L, n);
 	int *order = lua_newuserdatauv(L, 2 * (size_t)n * sizeof(*order), 0);
 	for (int i = 0; i < n; i++)
 		order[i] = i + 1;
 	for (int width = 1; width < n; width *= 2) {
-		for (int at = 0; at + width < n; at += 2 * width)
-			merge(L, order + at, width, n - at < 2 * width ? n - at : 2 * width, order + n);
+		for (int at = 0; at + width < n; at += 2 * width) {
+			const int end = n - at < 2 * width ? n - at : 2 * width;
+			if (integers)
+				merge_integers(L, integers, order + at, width, end, order + n);
+			else
+				merge(L, order + at, width, end, order + n);
+		}
 	}
 	for (int i = 0; i < n; i++) {
 		sandbox_charge(L, 1);

@@ -45,6 +45,7 @@ struct fsm_bookmark {
 
 struct fsm_place_iter {
 	struct store_cursor *cursor;
+	struct str value; /* of the last row; borrowed from the transaction */
 	bool started;
 	uint16_t prefix_len; /* bytes of `key` that every key of the walk begins with: the member and a NUL, or 0 */
 	uint16_t key_len;

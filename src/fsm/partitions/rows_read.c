@@ -180,6 +180,7 @@ int fsm_place_next(struct fsm_place_iter *it, struct fsm_place *out)
 	const struct str rest = { key.p + prefix.len, key.len - prefix.len };
 	if (!key_place_parse(rest, &out->topic, &out->partition))
 		return ERR_CORRUPT;
+	it->value = value;
 	/* By member the value is the roles; of a move it is the target's name, of an orphan nothing. */
 	if (prefix.len)
 		out->roles = value.len == 1 ? (uint8_t)value.p[0] : 0;

@@ -31,17 +31,27 @@ static struct str key_of(uint8_t *out, enum replica_condition condition, struct 
 	return key_held(out, key_prefix(prefix, condition, member), topic, partition);
 }
 
+static bool decode_condition(struct str row, struct fsm_condition *out)
+{
+	if (row.len < HEADER)
+		return false;
+	if (out)
+		*out = (struct fsm_condition){ get_le64((const uint8_t *)row.p), { row.p + HEADER, row.len - HEADER } };
+	return true;
+}
+
+bool fsm_conditions_next(struct fsm_place_iter *it, struct fsm_place *at, struct fsm_condition *out)
+{
+	return fsm_place_next(it, at) == 0 && decode_condition(it->value, out);
+}
+
 bool fsm_get_condition(struct store_txn *txn, enum replica_condition condition, struct str member, struct str topic,
                        uint32_t partition, struct fsm_condition *out)
 {
 	uint8_t key[STORE_KEY_MAX];
 	struct str row;
-	if (store_get(txn, STORE_X_CONDITIONS, key_of(key, condition, member, topic, partition), &row) != 0 ||
-	    row.len < HEADER)
-		return false;
-	if (out)
-		*out = (struct fsm_condition){ get_le64((const uint8_t *)row.p), { row.p + HEADER, row.len - HEADER } };
-	return true;
+	return store_get(txn, STORE_X_CONDITIONS, key_of(key, condition, member, topic, partition), &row) == 0 &&
+	       decode_condition(row, out);
 }
 
 int fsm_conditions_resume(struct fsm_place_iter *it, struct store_txn *txn, enum replica_condition condition,

@@ -69,6 +69,7 @@ MUST_CHECK int fsm_conditions_open(struct fsm_place_iter *it, struct store_txn *
 struct fsm_place;
 MUST_CHECK int fsm_conditions_resume(struct fsm_place_iter *it, struct store_txn *txn, enum replica_condition condition,
                                      struct str member, const struct fsm_place *after);
+bool fsm_conditions_next(struct fsm_place_iter *it, struct fsm_place *at, struct fsm_condition *out);
 
 /* Finds a broker that was replaced early and may still rely on its lease. ERR_NOTFOUND: there is none. */
 MUST_CHECK int fsm_find_deposed(struct store_txn *txn, struct str *id);

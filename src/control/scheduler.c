@@ -33,7 +33,7 @@
 #define REST_FACTOR 20      /* a lane rests this many times as long as its turn took */
 #define SETTLE_MS 1000      /* after the latest arrival */
 #define SWEEP_AGAIN_MS 1000 /* a change sweeps no sooner after the last sweep */
-#define CREATE_GAP_MS 250   /* A longer pause ends a burst of creates. */
+#define CREATE_GAP_MS 1000  /* A longer pause ends a burst of creates. */
 #define STATE_RETRY_MS 20   /* while the term's first entry is not applied */
 
 void passes_init(struct passes *p, struct control *c, const char *policy_dir)
@@ -152,6 +152,7 @@ static void watch_members(struct passes *p, uint64_t now_ms)
 		else
 			trigger(p, ON_SETTLED);
 		trigger(p, ON_MEMBERS);
+		p->only_evens_counts = false; /* A drain or a repair may be due. */
 		/* Let the new leaders report first. Further changes do not put the plan off again. */
 		const uint64_t plan_ms = now_ms + plan_interval_ms(p) / 2;
 		if (p->next_plan_ms <= now_ms ? !was_wanted : plan_ms < p->next_plan_ms)
@@ -277,12 +278,13 @@ static void pace_rebalance(struct passes *p, uint64_t now_ms)
 		p->next_plan_ms = now_ms + plan_interval_ms(p);
 }
 
-/* New partitions even out the counts without moves, so a burst of creates gets plans as rarely as an idle cluster. */
+/* New partitions even out the counts without moves, and a plan beside them would close the same gaps twice. So during a
+ * burst of creates, a rebalance that has nothing else to do runs only once per tick. */
 static void yield_to_creates(struct passes *p, uint64_t now_ms)
 {
 	const uint64_t quiet_ms = atomic_load(&p->lane.shared->pending.placed_ms) + CREATE_GAP_MS;
 	if (now_ms >= p->next_plan_ms && now_ms < quiet_ms && p->only_evens_counts)
-		p->next_plan_ms = sooner(quiet_ms, p->planned_ms + plan_interval_ms(p));
+		p->next_plan_ms = sooner(quiet_ms, p->planned_ms + TICK_MS);
 }
 
 /* Each waits for what those before it proposed. */

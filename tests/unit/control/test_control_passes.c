@@ -298,13 +298,13 @@ static void test_plans_do_not_wait_for_what_cannot_be_placed(void **state)
 	"    { topic = 't', partition = p, to = 'b1', goal = (" goals ")[p + 1] } or nil }\n"                          \
 	"end }"
 
-/* Offers one more slot during a burst of creates, as if the cluster were large enough for an interval of a second. */
+/* Offers one more slot during a burst of creates, a second before the next plan of the burst is due. */
 static void assert_plans_in_burst(uint32_t slots, bool at_once)
 {
 	struct fsm_member_extra x;
 
 	atomic_store(&control->shared.pending.placed_ms, now + 60000);
-	control->passes.planned_ms = now + 1000;
+	control->passes.planned_ms = now - 9000;
 	assert_starts_a_pass(CMD_SETTING, &(struct cmd_setting){ S("max_moves"), { .value = slots, .set = true } },
 	                     at_once ? slots : slots - 1);
 	run(1500);

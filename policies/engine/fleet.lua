@@ -40,16 +40,28 @@ function fleet.tag(m, name)
   return m.tags[name] or m.labels and m.labels[name]
 end
 
----Sets `members`, `eligible`, `weighted` and `lacks_sites` of the plan.
----@type fun(plan: engine.Plan, with_status: boolean)
-function fleet.read(plan, with_status)
+---Counts the members of a list, including those that a shortlist has left out.
+---@type fun(plan: engine.Plan, members: engine.Member[]): integer
+function fleet.count(plan, members)
+  local count = #members
+  if plan.fleet_size > #plan.members then
+    for i = 1, count do
+      count = count + (members[i].omitted or 0)
+    end
+  end
+  return count
+end
+
+---Sets `members`, `eligible`, `fleet_size`, `weighted` and `lacks_sites` of the plan.
+---@type fun(plan: engine.Plan, with_status: boolean, shortlist: engine.Member[]?)
+function fleet.read(plan, with_status, shortlist)
   local options, eligible, count, siteless = plan.options, {}, 0, 0
-  local members = plan.cluster:fleet(with_status, plan.has_hooks)
+  local members = shortlist or plan.cluster:fleet(with_status, plan.has_hooks)
   local site_tag, pool_tag = options.site_tag, options.pool_tag
   for i = 1, #members do
     local m = members[i]
     local site = m.tags[site_tag] or m.labels and m.labels[site_tag]
-    m.index = i
+    m.index = m.index or i
     m.site = site
     m.weight = 1
     m.pool = m.tags[pool_tag] or ""
@@ -57,12 +69,12 @@ function fleet.read(plan, with_status)
       count = count + 1
       eligible[count] = m
       if not site then
-        siteless = siteless + 1
+        siteless = siteless + 1 + (m.omitted or 0)
       end
     end
   end
-  plan.members, plan.eligible = members, eligible
-  plan.lacks_sites = siteless > 0 and 2 * siteless <= count
+  plan.members, plan.eligible, plan.fleet_size = members, eligible, plan.fleet_size or #members
+  plan.lacks_sites = siteless > 0 and 2 * siteless <= fleet.count(plan, eligible)
   for _, m in ipairs(plan.lacks_sites and eligible or {}) do
     m.lacks_site = not m.site or nil
   end

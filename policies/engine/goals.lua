@@ -158,9 +158,9 @@ local function concerns_leaders(plan)
 end
 
 ---`role` is "place", "plan" or "elect". For "elect", it returns nil unless a goal concerns leaders. Besides `calm`,
----`extra` has the fields of compat.options.
----@type fun(cluster: table, role: string, params: table?, extra: table?): engine.Plan
-function goals.new_plan(cluster, role, params, extra)
+---`extra` has the fields of compat.options. If the goals need no details, `read_shortlist` may supply the members.
+---@type fun(cluster: table, role: string, params: table?, extra: table?, read_shortlist: function?): engine.Plan
+function goals.new_plan(cluster, role, params, extra, read_shortlist)
   params, extra = params or {}, extra or {}
   local pushed, overrides, is_trial = cluster:layout()
   local layout = pushed or require "shipped.layout"
@@ -181,7 +181,7 @@ function goals.new_plan(cluster, role, params, extra)
     return nil ---@diagnostic disable-line: return-type-mismatch
   end
   local is_detailed = role ~= "place" or plan.has_hooks or plan.is_detailed
-  fleet.read(plan, is_detailed)
+  fleet.read(plan, is_detailed, read_shortlist and not (is_detailed or params.goals) and read_shortlist(plan) or nil)
   if extra.adjust then
     extra.adjust(plan)
   end

@@ -6,11 +6,11 @@ local deal = require "engine.deal"
 local fleet = require "engine.fleet"
 local goals = require "engine.goals"
 local queues = require "engine.queues"
+local shortlist = require "engine.shortlist"
 
 local LAST, INDEX, RANK = queues.LAST, queues.INDEX, queues.RANK_SHIFT
 local LOOK_WORK, ALLOWED_WORK, PLACE_WORK = 60, 200, 400
 local RETRIES, LAST_RETRIES = 600, 2400 -- further looks at forbidden members: for a better choice, and for any
-local SMALL = 16                        -- partitions of a topic whose replicas are chosen with leadership in mind
 local REVISED, REVISED_SITES = 16, 4    -- the last partitions to reconsider, and the sites to offer them to
 
 -- ---- the members ----
@@ -18,7 +18,7 @@ local REVISED, REVISED_SITES = 16, 4    -- the last partitions to reconsider, an
 -- A member that owes a load report is the last choice. But while most are yet to send their first, after an election or
 -- their start, the few that have reported would get whole topics.
 local function mark_unreported(plan, unreported)
-  local cluster, are_most = plan.cluster, 2 * #unreported > #plan.eligible
+  local cluster, are_most = plan.cluster, 2 * #unreported > fleet.count(plan, plan.eligible)
   if #unreported < #plan.eligible and not (are_most and cluster.leader_for_s < fleet.REPORT_S) then
     for _, m in ipairs(unreported) do
       local is_late = not are_most or plan.now - (cluster:member(m.id).status_since or 0) >= fleet.REPORT_S
@@ -399,7 +399,7 @@ local function take_turns(plan, q, topic, partitions, targets, pool)
     end
     placed[#placed + 1] = p and p.members[1] and p or nil
     if copies > 1 and p and p.members[1] then
-      if plan.is_small or #partitions * copies < #targets then
+      if plan.is_small or #partitions * copies < plan.target_count then
         substitute(plan, q, p)
       end
       choose_leader(plan, p)
@@ -409,7 +409,7 @@ local function take_turns(plan, q, topic, partitions, targets, pool)
     revise(plan, q, placed)
   end
   if copies > 1 then
-    fleet.level(placed, "leads", #placed / #targets)
+    fleet.level(placed, "leads", #placed / plan.target_count)
   end
   return placed
 end
@@ -452,7 +452,8 @@ end
 local function assign(plan, partitions, targets)
   local topic, copies, pool = plan.new_topic, plan.copies, plan.pool
   local size = math.max(#partitions, topic.partitions or 0)
-  plan.is_small = copies > 1 and #partitions <= SMALL
+  plan.is_small = queues.is_small(#partitions, copies)
+  plan.target_count = fleet.count(plan, targets)
   if not targets[1] then
     return {}, plan.why_empty or "no member is alive, placeable and not draining"
   elseif #partitions < size then
@@ -468,14 +469,12 @@ local function assign(plan, partitions, targets)
   if not owners then
     owners, fewest = list_owners(take_turns(plan, q, topic, partitions, targets, pool), copies)
   end
-  return owners, explain(plan, topic, owners, fewest, #targets)
+  return owners, explain(plan, topic, owners, fewest, plan.target_count)
 end
 
-local place = {}
-
----@type fun(cluster: table, topic: table, params: table?, extra: table?): engine.Plan
-function place.begin(cluster, topic, params, extra)
-  local plan = goals.new_plan(cluster, "place", params, extra)
+local function begin(cluster, topic, params, extra, is_exposed)
+  local function read_shortlist(plan) return shortlist(plan, topic, is_exposed) end
+  local plan = goals.new_plan(cluster, "place", params, extra, read_shortlist)
   local tag = plan.options.pool_tag
   plan.new_topic, plan.copies = topic, math.max(topic.replicas or 1, 1)
   if tag ~= "" then
@@ -486,9 +485,16 @@ function place.begin(cluster, topic, params, extra)
   return plan
 end
 
+local place = {}
+
+---@type fun(cluster: table, topic: table, params: table?): engine.Plan
+function place.begin(cluster, topic, params)
+  return begin(cluster, topic, params, nil, true)
+end
+
 ---@type fun(cluster: table, topic: table, partitions: integer[], params: table?, extra: table?): table, string
 function place.run(cluster, topic, partitions, params, extra)
-  local plan = place.begin(cluster, topic, params, extra)
+  local plan = begin(cluster, topic, params, extra, false)
   return assign(plan, partitions, list_targets(plan))
 end
 

@@ -23,16 +23,24 @@ queues.LAST, queues.INDEX, queues.RANK_SHIFT = LAST, INDEX, 28
 ---@field members engine.Member[] by the index in a key
 ---@field order integer[]
 
--- Returns the function that computes a member's key. With weights, a round gives each member its share of the topic.
-local function new_key(plan, targets, counter, total, first)
-  local size, order, weight, most, copies = #plan.members, plan.is_small and -1 or 1, 0, 1, plan.copies
+---Returns true for a topic whose replicas are chosen with leadership in mind.
+---@type fun(partitions: integer, copies: integer): boolean
+function queues.is_small(partitions, copies)
+  return copies > 1 and partitions <= 16
+end
+
+---Returns the function that computes a member's key. With weights, a round gives each member its share of the topic.
+---@type fun(plan: table, targets: engine.Member[], total: integer, first: integer): fun(m: engine.Member): integer
+function queues.new_key(plan, targets, total, first)
+  local size, order, weight, most, copies = plan.fleet_size, plan.is_small and -1 or 1, 0, 1, plan.copies
+  local counter = copies > 1 and "replicas" or "singles"
   for _, m in ipairs(plan.weighted and targets or {}) do
     weight, most = weight + m.weight, math.max(most, m.has_zero_weight and 0 or (m[counter] + total + 1) / m.weight)
   end
   local scale = plan.weighted and LOAD_MAX / most
   return function(m)
     local count, round, key = m[counter], m.placed, m.index
-    if first then
+    if copies == 1 then
       key = (key - first) % size + 1
     else
       key = ((m.leads - count // copies) * order + 128 & 255) << 20 | key * count * 0x9e3779b97f4a7c15 >> 59 << 15 | key
@@ -82,7 +90,7 @@ local function reorder(q, queue)
     if not queue.due_until or queue[queue.due_until] >> 28 ~= head >> 28 then
       queue.due_until = queues.last_due(queue, head)
     end
-    local due = queue.site and queue.due_until - queue.head or 0
+    local due = queue.site and queue.due_until - queue.head + (queue.omitted[head >> 28] or 0) or 0
     queue.key = head & ~(255 << 20) | (due < 255 and 255 - due or 0) << 20
     table.insert(order, bisect(order, queue.key, 1), queue.key)
   end
@@ -128,21 +136,21 @@ end
 ---Unreplicated partitions take equal members in the order of their ids, from the member `first` on.
 ---@type fun(plan: engine.Plan, targets: engine.Member[], total: integer, first: engine.Member): engine.Queues
 function queues.new(plan, targets, total, first)
-  local members, copies, by_site, list = plan.members, plan.copies, {}, {}
-  local counter, start = copies > 1 and "replicas" or "singles", copies == 1 and first.index
-  local key_of = new_key(plan, targets, counter, total, start)
-  if start and start > 1 then
-    members = table.move(members, 1, start - 1, #members - start + 2, table.move(members, start, #members, 1, {}))
-  end
+  local members, copies, by_site, list = {}, plan.copies, {}, {}
+  local counter = copies > 1 and "replicas" or "singles"
+  local key_of = queues.new_key(plan, targets, total, first.index)
   for i = 1, #targets do
     local m = targets[i]
-    local site = copies > 1 and m.site or false
+    local site, key = copies > 1 and m.site or false, key_of(m)
     local queue = by_site[site]
     if not queue then
-      queue = { site = site, head = 1 }
+      queue = { site = site, head = 1, omitted = {} }
       by_site[site], list[#list + 1] = queue, queue
     end
-    queue[#queue + 1] = key_of(m)
+    if m.omitted then -- The members that a shortlist leaves out are still due.
+      queue.omitted[m.tie_count] = m.omitted_ties
+    end
+    queue[#queue + 1], members[key & INDEX] = key, m
   end
   for i = 1, #list do
     table.sort(list[i])

@@ -19,6 +19,7 @@ local PARTS, BUILDS = option("PART", ORDER), option("BUILDS", "old new etcd")
 local SERVERS = tonumber(option("SERVERS", "3")[1])
 local ROUNDS, QUIET_S = tonumber(option("ROUNDS", "3")[1]), tonumber(option("QUIET_S", "120")[1])
 local ETCD_BATCH = 128 -- etcd's default limit per transaction
+local CREATE_COST = "create, leader CPU us per partition"
 local WRITEBACK_S = 30
 local SAMPLE_S = 30    -- CPU time after which a slow rebalance is judged by what it has done
 local now = tasks.now
@@ -98,7 +99,7 @@ function parts.create(f)
 	f:flush()
 	local cpu = f:leader_cpu_s()
 	f:time_change("create", f.partitions, f.fleet.call, f.fleet, "create", f.partitions // f.per_topic, f.per_topic, 3)
-	f.record("create, leader CPU us per partition", 1e6 * (f:leader_cpu_s() - cpu) / f.partitions)
+	f.record(CREATE_COST, 1e6 * (f:leader_cpu_s() - cpu) / f.partitions)
 	f.record("anonymous memory after create, MiB", anonymous_mib(f.leader))
 	tasks.sleep(10) -- for the load reports of the new partitions
 	f:settle(60)
@@ -267,7 +268,8 @@ for _, name in ipairs(PARTS) do assert(parts[name], "PART: expected some of: " .
 for _, name in ipairs(BUILDS) do
 	assert(name == "old" or name == "new" or name == "etcd", "BUILDS: expected some of: old new etcd")
 end
-for _, size in ipairs(option("SIZES", "10x10000 100x100000 30x100000/1")) do
+local sizes, first_cost = option("SIZES", "10x10000 100x100000 30x100000/1"), nil
+for _, size in ipairs(sizes) do
 	local results, last = new_results(("%s, servers: %d"):format(size, SERVERS), "new", "old", "etcd"), {}
 	for turn = 0, ROUNDS * #BUILDS - 1 do
 		local build = BUILDS[turn % #BUILDS + 1]
@@ -288,4 +290,9 @@ for _, size in ipairs(option("SIZES", "10x10000 100x100000 30x100000/1")) do
 		end
 	end
 	results:print()
+	local cost = results:median(CREATE_COST)
+	if first_cost then
+		print(("CPU per created partition, %s against %s: %.2f times\n"):format(size, sizes[1], cost / first_cost))
+	end
+	first_cost = first_cost or cost
 end

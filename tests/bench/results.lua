@@ -26,6 +26,11 @@ local function summarize(values)
 	return median, rounded(median) .. range
 end
 
+-- Returns our side's median of a row, or nil if it has no figure.
+function Results:median(name)
+	return self.rows[name] and (summarize(self.rows[name][self.ours]))
+end
+
 function Results:print()
 	local function line(cells) print("| " .. table.concat(cells, " | ") .. " |") end
 	local head = { self.title, self.ours }

@@ -10,8 +10,9 @@
 
 /* A module that is not listed, and that none of these requires while it loads, is loaded by each call that needs it. */
 static const char *const placement_modules[] = {
-	"engine",       "engine.fleet",  "engine.goals",   "engine.deal",   "engine.queues",
-	"engine.place", "engine.spread", "shipped.layout", "compat.params", NULL,
+	"engine",         "engine.fleet",     "engine.goals", "engine.deal",
+	"engine.queues",  "engine.shortlist", "engine.place", "engine.spread",
+	"shipped.layout", "compat.params",    NULL,
 };
 static const char *const rebalance_modules[] = {
 	"engine",      "engine.planner", "engine.constraints", "engine.counts", "engine.leaders",

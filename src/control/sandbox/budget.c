@@ -131,6 +131,11 @@ void sandbox_trust(struct sandbox *sb)
 	sb->run.is_trusted = watchdog_start(&sb->watchdog);
 }
 
+bool sandbox_is_trusted(const struct sandbox *sb)
+{
+	return sb->run.is_trusted;
+}
+
 void budget_end_trust(struct sandbox *sb)
 {
 	if (!sb->run.is_trusted)

@@ -83,6 +83,7 @@ void sandbox_use_cache(struct sandbox *sb, struct bytecode_cache *codes);
  * because counting slows each one down. Library calls are still charged, and the memory and time limits apply.
  * sandbox_use_modules, which precedes any other policy's code, starts the counting. */
 void sandbox_trust(struct sandbox *sb);
+bool sandbox_is_trusted(const struct sandbox *sb);
 
 /* The inputs and outputs of a decision. Without a context, a run has the wall clock and seed 0. */
 struct sandbox_context {

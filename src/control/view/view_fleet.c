@@ -127,7 +127,7 @@ static bool is_silent(const struct cluster_view *v, const struct fsm_member *m)
 	       cluster_view_watched_silence(v, m->id) >= (double)v->settings[FSM_SETTING_FAILOVER_AFTER_S];
 }
 
-static LUA_JUMPS struct view_fleet_row read_row(lua_State *L, const struct cluster_view *v, size_t i)
+LUA_JUMPS struct view_fleet_row view_read_fleet_row(lua_State *L, const struct cluster_view *v, size_t i)
 {
 	if (v->fleet_rows && v->fleet_rows[i].is_read)
 		return v->fleet_rows[i];
@@ -150,6 +150,32 @@ static LUA_JUMPS struct view_fleet_row read_row(lua_State *L, const struct clust
 	return row;
 }
 
+LUA_JUMPS void view_push_fleet_row(lua_State *L, const struct cluster_view *v, size_t i, int tags, bool with_status)
+{
+	const struct fsm_member *m = &v->members->rows[i];
+	const struct view_fleet_row row = view_read_fleet_row(L, v, i);
+	const struct fsm_member_counts counts = view_add_planned(v, m->id, row.counts);
+	view_charge(v, L, VIEW_LOOKUP_WORK);
+	lua_createtable(L, 0, with_status ? 2 * ROW_FIELDS : ROW_FIELDS);
+	lua_set_str(L, "id", m->id);
+	lua_set_bool(L, "eligible", fsm_receiver_refusal(m->alive, m->draining, m->placeable) == 0);
+	if (m->last_resort && m->alive && !m->draining)
+		lua_set_bool(L, "last_resort", true);
+	if (fsm_withholds(&m->observed, WITHHOLD_LEADERSHIP))
+		lua_set_bool(L, "demoted", true);
+	lua_set_integer(L, "singles", (int64_t)fsm_member_load(&counts) - counts.leads);
+	lua_set_integer(L, "replicas", counts.leads + counts.follows);
+	lua_set_integer(L, "leads", counts.leads);
+	set_tags(L, tags, "tags", m->tags);
+	if (!str_is(m->labels, "{}"))
+		set_tags(L, tags, "labels", m->labels);
+	set_report(L, m, &row);
+	if (with_status)
+		set_status(L, v, m);
+	if (row.is_silent)
+		lua_set_bool(L, "is_silent", true);
+}
+
 static LUA_JUMPS int view_fleet(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
@@ -158,30 +184,9 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 	const int tags = lua_gettop(L);
 	lua_createtable(L, (int)v->members->count, 0);
 	for (size_t i = 0; i < v->members->count; i++) {
-		const struct fsm_member *m = &v->members->rows[i];
-		const struct view_fleet_row row = read_row(L, v, i);
-		const struct fsm_member_counts counts = view_add_planned(v, m->id, row.counts);
-		view_charge(v, L, VIEW_LOOKUP_WORK);
-		lua_createtable(L, 0, with_status ? 2 * ROW_FIELDS : ROW_FIELDS);
-		lua_set_str(L, "id", m->id);
-		lua_set_bool(L, "eligible", fsm_receiver_refusal(m->alive, m->draining, m->placeable) == 0);
-		if (m->last_resort && m->alive && !m->draining)
-			lua_set_bool(L, "last_resort", true);
-		if (fsm_withholds(&m->observed, WITHHOLD_LEADERSHIP))
-			lua_set_bool(L, "demoted", true);
-		lua_set_integer(L, "singles", (int64_t)fsm_member_load(&counts) - counts.leads);
-		lua_set_integer(L, "replicas", counts.leads + counts.follows);
-		lua_set_integer(L, "leads", counts.leads);
-		set_tags(L, tags, "tags", m->tags);
-		if (!str_is(m->labels, "{}"))
-			set_tags(L, tags, "labels", m->labels);
-		set_report(L, m, &row);
-		if (with_status)
-			set_status(L, v, m);
-		if (row.is_silent)
-			lua_set_bool(L, "is_silent", true);
+		view_push_fleet_row(L, v, i, tags, with_status);
 		if (with_stats)
-			set_averages(L, v, m->id);
+			set_averages(L, v, v->members->rows[i].id);
 		lua_rawseti(L, -2, (lua_Integer)i + 1);
 	}
 	return 1;
@@ -192,7 +197,9 @@ static LUA_JUMPS int view_overview(lua_State *L)
 	const struct cluster_view *v = cluster_view_check(L);
 	uint64_t topics = 0;
 	view_check_read(L, fsm_count_topics(v->txn, &topics));
-	lua_createtable(L, 0, 2);
+	lua_createtable(L, 0, 4);
+	lua_set_integer(L, "members", (int64_t)v->members->count);
+	lua_set_bool(L, "is_built_in", v->sb && sandbox_is_trusted(v->sb));
 	lua_set_integer(L, "topics", (int64_t)(v->scope ? v->scope->topics.count : topics));
 	lua_set_bool(L, "has_load", fsm_reports_ever_had_load(v->reports));
 	return 1;
@@ -448,7 +455,9 @@ static LUA_JUMPS int view_holders(lua_State *L)
 }
 
 const luaL_Reg view_bulk_methods[] = {
-	{ "find", view_find },         { "fleet", view_fleet },       { "holdings", view_holdings },
-	{ "holders", view_holders },   { "lightest", view_lightest }, { "loads", view_loads },
-	{ "overview", view_overview }, { "survey", view_survey },     { NULL, NULL },
+	{ "find", view_find },           { "fleet", view_fleet },
+	{ "holdings", view_holdings },   { "holders", view_holders },
+	{ "lightest", view_lightest },   { "loads", view_loads },
+	{ "overview", view_overview },   { "survey", view_survey },
+	{ "shortlist", view_shortlist }, { NULL, NULL },
 };

@@ -17,9 +17,14 @@ LUA_JUMPS struct fsm_member_counts view_stored_counts(lua_State *L, const struct
 /* Adds the placements that are planned and not yet applied. */
 struct fsm_member_counts view_add_planned(const struct cluster_view *v, struct str id, struct fsm_member_counts counts);
 
-LUA_JUMPS int view_survey(lua_State *L);  /* cluster:survey(members, options) */
-LUA_JUMPS int view_stalled(lua_State *L); /* cluster:stalled(seconds) */
-LUA_JUMPS int view_find(lua_State *L);    /* cluster:find(query) */
+/* Both take a row of the member table. `tags` is the stack index of a table that caches the parsed tags. */
+LUA_JUMPS struct view_fleet_row view_read_fleet_row(lua_State *L, const struct cluster_view *v, size_t i);
+LUA_JUMPS void view_push_fleet_row(lua_State *L, const struct cluster_view *v, size_t i, int tags, bool with_status);
+
+LUA_JUMPS int view_shortlist(lua_State *L); /* cluster:shortlist(query) */
+LUA_JUMPS int view_survey(lua_State *L);    /* cluster:survey(members, options) */
+LUA_JUMPS int view_stalled(lua_State *L);   /* cluster:stalled(seconds) */
+LUA_JUMPS int view_find(lua_State *L);      /* cluster:find(query) */
 
 extern const luaL_Reg view_member_methods[], view_topic_methods[], view_place_methods[]; /* each ends with a NULL */
 extern const luaL_Reg view_bulk_methods[], view_layout_methods[], view_audit_methods[];

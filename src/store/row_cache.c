@@ -70,10 +70,8 @@ void row_cache_clear(struct row_cache *c)
 void row_cache_remove(struct row_cache *c, enum store_db db, struct str key)
 {
 	struct row **link = c && is_cached(c, db) ? find_link(c, db, key) : NULL;
-	if (link && *link) {
+	if (link && *link)
 		*link = (*link)->next;
-		c->count--;
-	}
 }
 
 bool row_cache_get(struct row_cache *c, enum store_db db, struct str key, struct str *value)
@@ -88,9 +86,8 @@ void row_cache_add(struct row_cache *c, enum store_db db, struct str key, struct
 {
 	if (!is_cached(c, db) || c->arena.used > BYTES_MAX)
 		return;
-	if (c->count == ROWS_MAX)
+	if (c->count++ == ROWS_MAX)
 		row_cache_clear(c);
-	c->count++;
 	struct row *row = arena_alloc(&c->arena, sizeof(*row));
 	*row = (struct row){ .db = db,
 		             .key = arena_str(&c->arena, key),

@@ -1,4 +1,4 @@
-/* store/row_cache.h - the rows that one transaction has already read and verified, or written.
+/* store/row_cache.h - the rows that one transaction has already read and verified.
  *
  * Work on many partitions reads the same few member and topic rows for each of them. A lookup here replaces two tree
  * searches and a hash of the row. */

@@ -392,9 +392,6 @@ static int put(struct store_txn *t, enum store_db db, struct str key, struct str
 	t->position[db] = near && rc == 0 ? STORE_ON_RECORD : STORE_OFF_RECORD;
 	if (rc == MDB_KEYEXIST)
 		return ERR_EXISTS;
-	/* Each of a batch of creates updates the counts of the same members. */
-	if (rc == 0 && t->rows && value.p)
-		row_cache_add(t->rows, db, key, value);
 	return rc ? fail(t, rc, "write", db) : 0;
 }
 

@@ -19,7 +19,7 @@ $(B)/broken-broker: $(GO_FILES) $(wildcard tests/conformance/*) tests/limp/hooks
 
 check-build check-extended-build $(if $(findstring conformance,$(or $(SPEC),conformance)),cluster): $(B)/example-broker \
 	$(B)/broken-broker
-chaos $(if $(strip $(foreach name,runbook docs disks,$(findstring $(name),$(SPEC)))),cluster): $(B)/example-broker
+chaos $(if $(strip $(foreach name,runbook docs disks machine,$(findstring $(name),$(SPEC)))),cluster): $(B)/example-broker
 
 .PHONY: deps-go example-broker fleet fleet-clean demo-broker lint-go go-test bench-broker
 deps-go:

@@ -1,5 +1,5 @@
 -- `make bench-broker`: six example brokers with default settings, and one `example-broker produce` per partition.
--- It measures the pause in writes after `kill -9` of a leader, and counts failed and lost writes in a rolling restart.
+-- It measures the pause in writes after a leader is killed or frozen, and counts failed and lost writes.
 
 local kit = require "veena.conformance.kit"
 local runner = require "veena.conformance.runner"
@@ -95,6 +95,12 @@ local function measure(w)
 	local median, worst = pauses[(ROUNDS + 1) // 2], pauses[ROUNDS]
 	print(("kill -9 of a leader, %d times: median pause %.2f s, longest %.2f s (%.3f and %.3f of failover_after_s)")
 		:format(ROUNDS, median, worst, median / FAILOVER_S, worst / FAILOVER_S))
+
+	local frozen = w:assignment({ path = "/v1/topics/t/partitions/0" }).leader
+	from = kit.now()
+	frozen:freeze()
+	print(("frozen leader: pause %.2f s"):format(longest_pause(w, producers, from)))
+	frozen:thaw()
 
 	local acknowledged, failed, lost, repeated = 0, 0, 0, 0
 	for i, p in ipairs(producers) do

@@ -146,14 +146,21 @@ end
 local function crash_example_broker(count)
 	local text = output_of(("mkdir -p '%s' && TMPDIR=$(realpath '%s') ROUNDS=1 BROKERS=%d %s run tests/bench/broker.lua")
 		:format(DATA, DATA, count, VEENA))
-	return tonumber(text:match("pauses: ([%d.]+)"))
+	return tonumber(text:match("pauses: ([%d.]+)")), tonumber(text:match("frozen leader: pause ([%d.]+)"))
 end
 
 function parts.crash()
-	local t, count = new_results("kill -9 of a leader", "veena", "kafka"), tonumber(option("BROKERS", 3))
+	local t, count = new_results("failure of a leader", "veena", "kafka"), tonumber(option("BROKERS", 3))
 	alternate("kafka", function(side)
-		t:record(side, "pause in writes, s",
-			side == "veena" and crash_example_broker(count) or isolated(kafka.crash, count, 6))
+		local killed_s, frozen_s
+		if side == "veena" then
+			killed_s, frozen_s = crash_example_broker(count)
+		else
+			killed_s = isolated(kafka.crash, count, 6, harness.proc.SIGKILL)
+			frozen_s = isolated(kafka.crash, count, 6, harness.proc.SIGSTOP)
+		end
+		t:record(side, "pause in writes after kill -9, s", killed_s)
+		t:record(side, "pause in writes after SIGSTOP, s", frozen_s)
 	end)
 	t:print()
 end

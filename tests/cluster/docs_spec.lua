@@ -112,7 +112,7 @@ describe("the commands in", function()
 		run(c, { command = FLEET_FUNCTIONS })
 		local _ <close> = setmetatable({}, { __close = function() execute(c, "make fleet-clean") end })
 		local steps = page.steps("README.md")
-		assert(#steps <= 12, "the tour is too long")
+		assert(#page.commands("README.md", "A five-minute tour") < 12, "the tour is too long")
 		local remove = table.remove(steps)
 		for _, step in ipairs(steps) do
 			step.command = step.command:gsub("example%-broker %l+", "%0 --url $VEENA_URL")
@@ -142,20 +142,21 @@ describe("the commands in", function()
 
 	harness.case("getting-started.md work", { nodes = 5, start = false }, function(c)
 		open_terminal(c, DEFAULT_ADDRESSES)
-		local count = 0
-		for line in translate(c, read("docs/getting-started.md")):gmatch("\n    ([^\n]+)") do
+		local steps = page.steps("docs/getting-started.md")
+		for _, step in ipairs(steps) do
+			local line, shown = translate(c, step.command), page.normalize(table.concat(step.prints, "\n"))
 			if line:find("^build/veenad ") then
 				spawn(c, "exec " .. line, c.nodes[1].log_path)
 			else
 				-- Servers take a moment to start, join and become voters.
 				harness.eventually(20000, line, function()
 					local code, output = execute(c, line:gsub("^%u=", "export %0"))
-					return code == 0 and not output:find('"code":', 1, true), output
+					local is_expected = shown == "" and not output:find('"code":', 1, true) or shown == page.normalize(output)
+					return code == 0 and is_expected, output
 				end)
 			end
-			count = count + 1
 		end
-		assert(count > 15, "commands were skipped")
+		assert(#steps > 15, "commands were skipped")
 	end)
 
 	harness.case("narad.md work", { nodes = 1 }, function(c)

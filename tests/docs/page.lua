@@ -53,15 +53,15 @@ end
 -- The steps of the operator's pages, which continue one another.
 function page.runbook()
 	local steps = {}
-	for _, name in ipairs { "setup", "routine", "disasters" } do
+	for _, name in ipairs { "setup", "backups", "routine", "rotation", "disasters" } do
 		for _, step in ipairs(page.steps("docs/operations/" .. name .. ".md")) do steps[#steps + 1] = step end
 	end
 	return steps
 end
 
--- Masks what differs between runs: numbers and column widths.
+-- Masks what differs between runs: random ids, numbers and column widths.
 function page.normalize(output)
-	return (output:gsub("%d[%d.:-]*", "#"):gsub("[ -]+", " "):gsub("%s+$", ""))
+	return (output:gsub(("%x"):rep(16), "0"):gsub("%d[%d.:-]*", "#"):gsub("[ -]+", " "):gsub("%s+$", ""))
 end
 
 local function without_code_blocks(text)

@@ -8,6 +8,7 @@ local setup = require "journeys.setup"
 local await, follow, run = operator.await, operator.follow, operator.run
 
 local ROUTINE, REDIS, WORKERS = "docs/operations/routine.md", "docs/redis.md", "docs/workers.md"
+local BACKUPS, ROTATION = "docs/operations/backups.md", "docs/operations/rotation.md"
 
 local steps = {}
 
@@ -93,14 +94,14 @@ step("rotate-tokens", { rest_s = 12 }, function()
 	} do
 		local hosts = run("cd hosts && ls */%s/%s.token | cut -d/ -f1 | xargs", token.dir, token.user):match("[^\n]+")
 		run("cp %s.token revoked.token", token.user)
-		follow(ROUTINE, "Rotate a token",
+		follow(ROTATION, "Rotate a token",
 			{ replace = { brokers = token.user, ["b1 b2 b3"] = hosts, ["/etc/veena"] = token.dir } })
 		await("the old token is refused", "veena --token-file revoked.token whoami 2>&1 | grep unauth")
 	end
 end)
 
 step("backup", {}, function()
-	follow(ROUTINE, "Back up")
+	follow(BACKUPS, "Back up")
 	clients.await_progress()
 	local began = operator.now()
 	follow(REDIS, "Move data in and out", { replace = { ["/usr/share"] = "usr/share" } })
@@ -135,7 +136,7 @@ step("replace-server", {}, function()
 end)
 
 step("renew-certs", { needs = "replace-server" }, function()
-	follow(ROUTINE, "Rotate certificates and secrets", { only = "do scp cluster/$n/$n.pem" })
+	follow(ROTATION, "Rotate certificates and secrets", { only = "do scp cluster/$n/$n.pem" })
 	await("n1 serves its new certificate", [[serial=$(openssl x509 -noout -serial <cluster/n1/n1.pem)
 		openssl s_client -connect 10.0.0.1:7942 | openssl x509 -noout -serial | grep -x $serial]])
 end)

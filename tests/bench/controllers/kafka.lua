@@ -68,8 +68,8 @@ end
 
 function kafka.reboot() end -- It keeps nothing that depends on the boot.
 
--- Kills a leader among real brokers under load. Returns the longest pause in writes.
-function kafka.crash(c, count, partitions)
+-- Kills or freezes a leader among real brokers under load. Returns the longest pause in writes.
+function kafka.crash(c, count, partitions, signal)
 	local ports, brokers, addresses = harness.proc.free_ports(4 + count), {}, {}
 	local _, quorum = start_controllers(c, ports, "")
 	for id = 1, count do
@@ -81,7 +81,7 @@ function kafka.crash(c, count, partitions)
 	local load = jvm.new(c, "kafka", ports[4], ("KafkaProducers %d %s"):format(ports[4], table.concat(addresses, ",")))
 	load:start():await_port():call("start", count, partitions)
 	load:call("longest-pause", 500) -- warms up the JVMs, and resets the figure
-	brokers[tonumber(load:call("leader", 1))]:kill()
+	harness.proc.kill(brokers[tonumber(load:call("leader", 1))].pid, signal)
 	return tonumber(load:call("longest-pause", 3))
 end
 

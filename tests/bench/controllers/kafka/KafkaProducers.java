@@ -10,7 +10,7 @@ import org.apache.kafka.common.TopicPartitionInfo;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * The load of broker.lua for real Kafka brokers: one producer per partition, with default settings (acks=all).
+ * The load of broker.lua for real Kafka brokers: one producer per partition, with acks=all.
  * Arguments: the command port and the bootstrap servers.
  */
 final class KafkaProducers {
@@ -24,8 +24,10 @@ final class KafkaProducers {
     private final AtomicLong longestPauseNs = new AtomicLong();
 
     private KafkaProducers(String servers) {
-        config = Map.of("bootstrap.servers", servers);
-        admin = Admin.create(config);
+        // By default a producer waits 30 s for a frozen broker, which is longer than the failover takes.
+        config = Map.of("bootstrap.servers", servers, "request.timeout.ms", 2000,
+            "socket.connection.setup.timeout.ms", 1000, "socket.connection.setup.timeout.max.ms", 1000);
+        admin = Admin.create(Map.of("bootstrap.servers", servers));
     }
 
     public static void main(String[] args) throws Exception {

@@ -36,7 +36,7 @@ end
 local function mask_ssds(text) return (text:gsub("b[34]", "ssd"):gsub("%s+$", "")) end
 
 -- Runs a step and compares the output, if the page shows any. Repeats a single command that reached no server, and a
--- list of replicas that has not settled.
+-- list of replicas or routes that has not settled.
 local function run(c, step)
 	local command = translate(c, step.command)
 	if command:find("^%w+%(%)") then write(c.dir .. "/functions", command) end
@@ -46,6 +46,8 @@ local function run(c, step)
 		code, output = execute(c, command)
 		if command:find("^veena topics get") and shown ~= "" then
 			return mask_ssds(table.concat(step.prints, "\n")) == mask_ssds(output), output
+		elseif command:find("^curl .*/routes$") then
+			return shown == page.normalize(output), output
 		end
 		return code ~= 3 or command:find("^%(set"), output
 	end)

@@ -22,7 +22,7 @@ end
 describe("the guide to a dead machine", function()
 	harness.case("gets the replicas rebuilt in the same rack", { flags = { "--own-partitions", "off" } }, function(c)
 		local sh, ports, pids = shell(c), harness.proc.free_ports(#RACKS), {}
-		sh:ok("veena settings set failover_after_s=4 dead_after_s=8")
+		sh:ok("veena settings set failover_after_s=4 dead_after_s=10")
 		for i, rack in ipairs(RACKS) do
 			local id = "b" .. i
 			pids[id] = c:spawn { BROKER, "serve", "--id", id, "--dir", c.dir .. "/" .. id, "--tag", "rack=" .. rack, "--listen",

@@ -5780,6 +5780,7 @@ components:
           additionalProperties: { type: number, minimum: 0 }
           description: "Named numbers, such as bytes and capacity"
           maxProperties: 16
+        warning: { type: string }
     stats_result:
       type: object
       properties:

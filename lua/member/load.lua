@@ -11,9 +11,20 @@ local ITEMS_MAX = 1000 -- per request
 
 local load = {}
 
+-- Servers before 0.5.0 reject a warning, and must still get the figures.
+local function send(node, body)
+  local result, code = api.request("report the load", "POST", ("/v1/cluster/members/%s/stats"):format(node.id),
+    { body = body, expected = body.warning and "unknown_field" })
+  if code == "unknown_field" and body.warning then
+    return send(node, { stats = body.stats, partitions = body.partitions })
+  end
+  return result
+end
+
 -- Returns the seconds that the number of partitions, here or in the cluster, asks for before the next report.
 local function report(node)
-  local stats, items = node.driver.load(), {}
+  local stats, warning = node.driver.load()
+  local items = {}
   for _, p in pairs(node.partitions) do
     items[#items + 1] = p.role == "lead" and p.stats and p or nil
   end
@@ -24,9 +35,11 @@ local function report(node)
   local result
   for from = 1, math.max(#items, 1), ITEMS_MAX do
     local is_last = from + ITEMS_MAX > #items -- A new leader starts to balance once it has the broker's own figures.
-    result = api.request("report the load", "POST", ("/v1/cluster/members/%s/stats"):format(node.id),
-      { body = { stats = is_last and stats or nil,
-        partitions = items[1] and table.move(items, from, from + ITEMS_MAX - 1, 1, {}) } })
+    local body = { partitions = items[1] and table.move(items, from, from + ITEMS_MAX - 1, 1, {}) }
+    if is_last and stats then
+      body.stats, body.warning = stats, type(warning) == "string" and warning or nil
+    end
+    result = send(node, body)
   end
   return math.max(#items * INTERVAL_S_PER_PARTITION, result and result.min_interval_s or 0)
 end

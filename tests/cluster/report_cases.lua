@@ -23,6 +23,18 @@ function cases.load_follows_min_interval_s()
 	end
 end
 
+function cases.load_reaches_a_server_that_rejects_warnings()
+	local next_sleep, bodies = coroutine.wrap(load.run), {}
+	api.request = function(_, _, _, request)
+		table.insert(bodies, request.body)
+		if request.body.warning then return nil, "unknown_field" end
+		return {}
+	end
+	next_sleep { id = "b1", partitions = {}, driver = { load = function() return { bytes = 1 }, "busy" end } }
+	next_sleep()
+	assert(#bodies == 2 and bodies[1].warning == "busy" and bodies[2].stats.bytes == 1)
+end
+
 function cases.a_lost_report_of_a_follower_that_caught_up_is_repeated()
 	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = view.new(),
 		session = { terms = { heartbeat_ms = 3000 } }, report_due = { wait = coroutine.yield, notify = nothing } }

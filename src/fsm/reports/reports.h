@@ -24,6 +24,7 @@ enum fsm_report_kind {
 	FSM_REPORT_MOVE_ALARM,   /* one for the cluster: the message of the alarm move_stalled */
 	FSM_REPORT_DRAIN,        /* what a policy found in the way of a drain; `partition` is the policy's kind */
 	FSM_REPORT_REFUSALS,     /* one for the cluster: the latest registrations that were refused */
+	FSM_REPORT_WARNING,      /* the warning in a member's last load report, as a C string */
 	/* Only the test kit stores these, since its clusters have neither brokers nor a past. */
 	FSM_REPORT_MEMBER_HISTORY,
 	FSM_REPORT_PARTITION_HISTORY,
@@ -83,6 +84,7 @@ void fsm_write_move_progress(struct json_writer *w, const struct fsm_move_progre
 #define FSM_STATS_MAX 16
 #define FSM_STAT_NAME_MAX 32
 #define FSM_STATS_TTL_MS 300000
+#define FSM_WARNING_MAX 200 /* bytes, without the terminator */
 
 struct fsm_stats {
 	int64_t age_ms;

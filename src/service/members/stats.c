@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/clock.h"
+#include "codec/utf8.h"
 #include "fsm/history.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/reports/load.h"
@@ -19,7 +20,7 @@ struct stats_item {
 };
 
 struct stats_report {
-	struct str stats;
+	struct str stats, warning;
 	struct record_list partitions;
 };
 
@@ -34,6 +35,7 @@ static const struct record_type stats_item_type = RECORD_TYPE("stats_item", stat
 static const struct field report_fields[] = {
 	FIELD(JSON, stats_report, stats, "stats", FIELD_OPTIONAL),
 	FIELD_SUB(RECORD_LIST, stats_report, partitions, "partitions", FIELD_OMITEMPTY, stats_item),
+	FIELD(STR, stats_report, warning, "warning", FIELD_OMITEMPTY),
 };
 const struct record_type stats_report_type = RECORD_TYPE("stats_report", stats_report, report_fields);
 
@@ -55,6 +57,8 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 		return false;
 	if (r->partitions.count > REPORT_ITEMS_MAX)
 		return svc_bad_field(a, "partitions", "partitions has more than 1000 items; send them in pages");
+	if (r->warning.len > 0 && (!r->stats.p || t->rq.op == SVC_WORKER_STATS))
+		return svc_bad_field(a, "warning", "warning must be sent by a broker, together with stats");
 	for (size_t i = 0; i < r->partitions.count; i++) {
 		char path[64];
 
@@ -73,6 +77,16 @@ static enum fsm_load_outcome store_stats(struct svc_task *t, struct fsm_report_k
 		return FSM_LOAD_DROPPED;
 	return fsm_load_report(t->svc->shared->reports, key, &stats, (int64_t)clock_mono_ms(),
 	                       (int64_t)(clock_wall_ms() / 1000));
+}
+
+/* An empty warning deletes the previous one. */
+static void store_warning(struct svc_task *t, struct str member, struct str warning)
+{
+	char text[FSM_WARNING_MAX + 1];
+	const size_t size = warning.len > 0 ? utf8_copy_clean(text, sizeof(text), warning) + 1 : 0;
+
+	fsm_reports_put(t->svc->shared->reports, fsm_member_key(FSM_REPORT_WARNING, member), size > 0 ? text : "", size,
+	                (int64_t)clock_mono_ms());
 }
 
 /* Only the owner's numbers count, since a follower or a move target may have only a part of the data. */
@@ -128,8 +142,10 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	if (!svc_write_is_confirmed(t))
 		return SVC_VERDICT_UNCHANGED;      /* The next check stores the report. */
 	fsm_reader_verify(&t->svc->reader, false); /* Nothing that is read from here on reaches the log. */
-	if (r->stats.p)
+	if (r->stats.p) {
 		store_stats(t, fsm_member_key(FSM_REPORT_MEMBER_STATS, m.id), r->stats);
+		store_warning(t, m.id, r->warning);
+	}
 	for (size_t i = 0; i < r->partitions.count; i++) {
 		*rc = store_item(t, txn, (const struct stats_item *)r->partitions.items + i, &accepted);
 		if (*rc)

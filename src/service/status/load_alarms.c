@@ -50,12 +50,30 @@ static bool is_overdue(struct store_txn *txn, const struct fsm_member *m, uint64
 	       (int64_t)(clock_wall_ms() / 1000) - h.at >= FSM_REPORT_DUE_S;
 }
 
+/* The message has the first broker's text, and counts the other brokers. */
+static void add_warning(struct finding *f, struct fsm_reports *reports, struct str id, int64_t now_ms)
+{
+	char text[FSM_WARNING_MAX + 1];
+
+	if (fsm_reports_get(reports, fsm_member_key(FSM_REPORT_WARNING, id), text, now_ms) >= 0 && f->count++ == 0)
+		buf_printf(&f->names, STR_FMT ": %s", STR_ARG(id), text);
+}
+
+static void raise_warnings(struct finding *f, svc_alarm_fn *fn, void *arg)
+{
+	if (f->count > 1)
+		buf_printf(&f->names, " (%zu brokers have warnings)", f->count);
+	if (f->count > 0)
+		fn(arg, SVC_ALARM_BROKER_WARNING, buf_cstr(&f->names), 0);
+	buf_fini(&f->names);
+}
+
 void svc_load_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                      void *arg)
 {
 	const struct node_status *st = svc_node_status(s, NULL);
 	const uint64_t now_ms = clock_mono_ms();
-	struct finding missing = { 0 }, full = { 0 };
+	struct finding missing = { 0 }, full = { 0 }, warnings = { 0 };
 	double max_disk = 0; /* read on first use */
 
 	for (size_t i = 0; st->role == RAFT_LEADER && i < members->count; i++) {
@@ -77,7 +95,9 @@ void svc_load_alarms(struct svc *s, struct store_txn *txn, const struct fsm_memb
 		max_disk = max_disk > 0 ? max_disk : read_max_disk(txn, &s->arena);
 		if (used > max_disk && add_member(&full, m->id))
 			buf_printf(&full.names, " (%.0f%%)", 100 * used);
+		add_warning(&warnings, s->shared->reports, m->id, (int64_t)now_ms);
 	}
+	raise_warnings(&warnings, fn, arg);
 	raise_finding(&missing, SVC_ALARM_LOAD_REPORT_MISSING,
 	              "no current load report, so free disk space is unknown; check the broker's log", fn, arg);
 	raise_finding(&full, SVC_ALARM_BROKER_DISK_FULL,

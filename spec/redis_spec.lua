@@ -68,11 +68,6 @@ describe("a Redis replica's history", function()
 end)
 
 describe("the Redis driver's files", function()
-  local function check(text)
-    local files = { main = "# comment\r\n\r\ninclude other\r\n", other = text }
-    return config.check({ redis_config = "main", redis_password_file = "p" }, function(path) return files[path] end)
-  end
-
   local MARK = resp.command{ "MSET", "mark", 1 }
   local WRITE, MULTI, EXEC = resp.command{ "INCR", "a" }, resp.command{ "multi" }, resp.command{ "EXEC" }
 
@@ -108,13 +103,11 @@ describe("the Redis driver's files", function()
     end
   end)
 
-  it("names the line of a setting that breaks failover or opens the server", function()
-    for _, line in ipairs{ 'rename-command Config ""', "CLUSTER-ENABLED yes", "tls-replication yes", "maxclients 2",
-      "user default on nopass", "user veena-x on", 'dir "open', "include other" } do
-      assert.matches("^other:2: ", select(2, pcall(check, "maxmemory 1gb\n" .. line)))
-    end
-    local lines = check('rename-command KEYS ""\nmaxmemroy  "1gb"')
-    assert.equal("other:2", config.locate(lines, ">>> 'maxmemroy  \"1gb\"'"))
+  it("names the line that Redis has rejected, without its values", function()
+    local text = '# comment\r\n\r\nmaxmemroy  "1gb"\r\ninclude *.conf'
+    assert.equal("f:3", config.locate("f", text, ">>> 'maxmemroy  \"1gb\"'"))
+    assert.equal("f: the included setting requirepas", config.locate("f", text, ">>> 'requirepas secret'"))
+    assert.equal("f", config.locate("f", text, "Out of memory"))
   end)
 
   it("reads users, with several passwords and without rules that would undo the restrictions", function()

@@ -13,6 +13,8 @@ local uv = require "luv"
 local ALL_DATA = { "~*", "&*", "+@all" }
 local DENIES_CLIENT_LIST = { ["-client|list"] = true, ["-client"] = true, ["-@all"] = true, ["-@admin"] = true,
   ["-@dangerous"] = true, ["-@connection"] = true, ["-@slow"] = true }
+local GRANTS_SELECT = { ["+select"] = true, ["+@all"] = true, allcommands = true, ["+@connection"] = true,
+  ["+@fast"] = true }
 local OWN_PASSWORD = ("%016x%016x"):format(("i8i8"):unpack(uv.random(16)))
 
 ---@class redis.Access
@@ -21,7 +23,7 @@ local OWN_PASSWORD = ("%016x%016x"):format(("i8i8"):unpack(uv.random(16)))
 local access = { users = {}, version = 0 }
 
 local stamps = {} -- of the files as last loaded, by purpose
-local tried = {} -- the last users file that Redis was asked about: { text, problem }
+local tried = {} -- the last users file that Redis was asked about: { text, users, problem }
 
 -- Runs `load` if one of the files has changed. A pipe is read only once.
 local function load_changed(purpose, paths, load)
@@ -77,9 +79,9 @@ function access.load_users(o, try)
     local users = config.parse_users(o.redis_users, text)
     local known = stamps.users and summarize(access.users) or json.decode(storage.read(path) or "{}")
     check_change(o.redis_users, text, users, type(known) == "table" and known or {}, stamps.users ~= nil)
-    tried = tried.text == text and tried or { text = text, problem = try and try(o, users) }
+    tried = tried.text == text and tried or { text = text, users = users, problem = try and try(o, users) }
     check(not tried.problem, tried.problem)
-    access.users = users
+    access.users = tried.users
     pcall(storage.write, path, json.encode(summarize(users))) -- A full disk must not keep a revoked password valid.
   end)
 end
@@ -145,6 +147,36 @@ local function may_write(rules, call)
   return false
 end
 
+-- Every user gets the connection commands, also after -@all. Only a rule that names SELECT confines one to database 0.
+local function denies_select(rules)
+  local is_denied = false
+  for _, rule in ipairs(rules) do
+    is_denied = rule:lower() == "-select" or is_denied and not GRANTS_SELECT[rule:lower()]
+  end
+  return is_denied
+end
+
+-- Lists the rules that deny a command which `set_user` grants to every user.
+---@param user redis.User
+---@param call fun(command: table): any sends a command to a server
+---@return string[]
+function access.ignored_rules(user, call)
+  local granted, ignored = {}, {}
+  for _, command in ipairs(call{ "ACL", "CAT", "connection" }) do
+    granted[command], granted[command:match("[^|]+")] = true, true
+  end
+  for _, command in ipairs(call{ "ACL", "CAT", "admin" }) do
+    granted[command] = false
+  end
+  granted.role, granted.info, granted.wait, granted["@connection"], granted.select = true, true, true, true, false
+  for _, rule in ipairs(user.rules) do
+    if granted[rule:lower():match("^%-(.+)")] then
+      table.insert(ignored, rule)
+    end
+  end
+  return ignored
+end
+
 -- Defines a user of the file, or the administrator.
 ---@param name string
 ---@param call fun(command: table): any sends a command to the server
@@ -163,6 +195,7 @@ function access.set_user(name, call, user)
     lists_clients = rule:lower() == "+client|list" or lists_clients and not DENIES_CLIENT_LIST[rule:lower()]
   end
   fixed[#fixed + 1] = lists_clients and "+client|list" or nil
+  fixed[#fixed + 1] = denies_select(rules) and "-select" or nil
   fixed[#fixed + 1] = may_write(rules, call) and ("(+incr +incrby ~%s)"):format(marks.COUNTER) or nil
   return call(set_user(name, "reset", user.passwords, rules, fixed))
 end

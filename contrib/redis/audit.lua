@@ -6,6 +6,7 @@ local gate = require "gate"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
 local net = require "net"
+local settings = require "settings"
 local shard = require "shard"
 
 local INTERVAL_S = 2
@@ -52,7 +53,7 @@ local function restore_users(s, previous_users)
 end
 
 local function restore(s)
-  local last, version, options = s.audited or { users = {} }, access.version, shard.options
+  local last, version, options = s.audited or { users = s.first_users }, access.version, shard.options
   s:call(gate.reads(s),
     { "CONFIG", "SET", "appendonly", "yes", "replica-announce-ip", options.host, table.unpack(config.ENFORCED) })
   if s.stream and s.stream.is_set then
@@ -69,9 +70,9 @@ local function restore(s)
     users = restore_users(s, users)
     acl = table.concat(s:call{ "ACL", "LIST" }, "\n")
   end
+  local values = settings.read(s)
   s.audited = { acl = acl, users = users, version = version, due = loop.now() + INTERVAL_S,
-    is_durable = s:call{ "CONFIG", "GET", "appendfsync" }[2] == "always" and
-      s:call{ "CONFIG", "GET", "no-appendfsync-on-rewrite" }[2] == "no" }
+    is_durable = settings.is_durable(values), risks = settings.find_risks(values) }
 end
 
 -- Raises with the reason if the server, as of its last INFO, cannot store writes.
@@ -93,7 +94,8 @@ end
 
 -- A follower that starts full synchronisations again and again would seem to be catching up for ever. Each of them has
 -- a new connection.
-local function count_full_syncs(s)
+---@param s redis.Shard a primary
+function audit.count_full_syncs(s)
   local count = math.tointeger(s.info.sync_full)
   local clients = count ~= s.full_syncs and s:call{ "CLIENT", "LIST", "TYPE", "replica" } or ""
   for _, follower in pairs(s.followers) do
@@ -110,18 +112,6 @@ local function count_full_syncs(s)
       "primary's redis.log, and raise client-output-buffer-limit for replicas if that is the cause" or nil
   end
   s.full_syncs = count
-end
-
--- On a primary: finds followers that never catch up, and raises while it turns new clients away.
----@param s redis.Shard
-function audit.check_connections(s)
-  local info = s.info
-  count_full_syncs(s)
-  if info.connected_clients + info.connected_slaves < tonumber(info.maxclients) or not s.rejected then
-    s.rejected = info.rejected_connections
-  elseif info.rejected_connections ~= s.rejected then
-    error(("Redis rejects new clients, because it has reached maxclients (%s)"):format(info.maxclients), 0)
-  end
 end
 
 return audit

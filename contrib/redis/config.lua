@@ -1,17 +1,16 @@
--- The text files of the driver: a shard's redis.conf, the operator's additions to it, and the applications' users.
+-- The text files of the driver: a shard's redis.conf, and the applications' users.
 
 -- Redis rejects every write while it has fewer replicas than min-replicas-to-write.
 local config = { FENCED = 1000000 }
 
-local INCLUDE_DEPTH_MAX = 8
-local RESERVED = "user names that start with veena- are reserved for the agent"
+config.BACKLOG_SIZE = 16 << 20 -- bytes, unless maxmemory is small
+config.RESERVED = "user names that start with veena- are reserved for the agent"
 
 local DEFAULTS = [[
 appendfsync always
 save ""
 loglevel warning
 crash-memcheck-enabled no
-repl-backlog-size 16mb
 repl-diskless-sync-delay 0
 ]]
 
@@ -27,21 +26,33 @@ local function quote(text)
   return '"' .. tostring(text):gsub('[%c"\\]', function(c) return ("\\x%02x"):format(c:byte()) end) .. '"'
 end
 
+-- Formats one line of a redis.conf.
+---@param name string
+---@param values (string|number)[]
+---@return string
+function config.line(name, values)
+  local words = { name }
+  for _, value in ipairs(values) do
+    table.insert(words, quote(value))
+  end
+  return table.concat(words, " ")
+end
+
 -- A server starts as a replica of port 0, where nothing listens. It then takes no writes and feeds no replica.
 ---@param options table the agent's
 ---@param server { dir: string, port: integer, password: string?, from_rdb: boolean?, aof_name: string?,
----databases: integer?, holds_rewrites: boolean? }
+---databases: integer?, holds_rewrites: boolean?, users: table<string, redis.User>? }
 ---@return string
 function config.render(options, server)
-  local lines = { DEFAULTS, "replicaof 127.0.0.1 0" }
+  local lines = { DEFAULTS }
   local function add(settings)
     for i = 1, #settings, 2 do
-      lines[#lines + 1] = settings[i] .. " " .. quote(settings[i + 1])
+      lines[#lines + 1] = config.line(settings[i], { settings[i + 1] })
     end
   end
-  if options.redis_config then
-    table.insert(lines, 2, "include " .. quote(options.redis_config))
-  end
+  add{ "repl-backlog-size", options.backlog_size or config.BACKLOG_SIZE }
+  add(options.redis_config and { "include", options.redis_config } or {})
+  table.insert(lines, "replicaof 127.0.0.1 0")
   add(config.ENFORCED)
   add{ "port", options.redis_tls_cert and 0 or server.port, "bind", options.bind, "dir", server.dir,
     "requirepass", server.password or "", "replica-announce-ip", options.host, "min-replicas-to-write", config.FENCED,
@@ -53,6 +64,12 @@ function config.render(options, server)
   add(options.redis_tls_cert and { "tls-port", server.port, "tls-cert-file", options.redis_tls_cert,
     "tls-key-file", options.redis_tls_key, "tls-ca-cert-file", options.redis_tls_ca, "tls-replication", "yes",
     "tls-auth-clients", "no" } or {})
+  -- Redis accepts connections while it loads, and clients that remember its port must not get WRONGPASS.
+  for _, user in pairs(server.users or {}) do
+    if user.definition then
+      table.insert(lines, config.line("user", user.definition))
+    end
+  end
   return table.concat(lines, "\n") .. "\n"
 end
 
@@ -91,86 +108,30 @@ local function each_line(path, text, take)
   end
 end
 
-local NEEDED = { acl = true, auth = true, client = true, config = true, info = true, ping = true, psync = true,
-  replconf = true, replicaof = true, shutdown = true, wait = true, select = true, multi = true, exec = true }
-
--- By directive: returns why it is unsafe.
-local rules = {}
-
-rules["rename-command"] = function(words)
-  return NEEDED[(words[2] or ""):lower()] and
-    ("failover needs %s; restrict applications with --redis-users instead"):format(words[2]:upper())
-end
-
-rules["cluster-enabled"] = function(words)
-  return (words[2] or ""):lower() == "yes" and "a shard cannot be part of a Redis Cluster"
-end
-
-rules["tls-replication"] = function(words, options)
-  return (words[2] or ""):lower() == "yes" and not options.redis_tls_cert and "enable TLS with --redis-tls-cert instead"
-end
-
----@param words any
----@return any
-function rules.maxclients(words)
-  return (tonumber(words[2] or "") or math.huge) < 16 and "replicas and the agent need connections; allow at least 16"
-end
-
----@param words any
----@param options any
----@return any
-function rules.user(words, options)
-  for i = 3, #words do
-    if words[i]:lower() == "nopass" and words[2] == "default" and options.redis_password_file then
-      return "this opens Redis to clients without a password"
-    end
-  end
-  return (words[2] or ""):find("^veena%-") and RESERVED
-end
-
--- Raises for a setting that breaks failover or opens the server. Redis itself checks the rest.
----@param options table
----@param read fun(path: string): string? returns nil for a missing file
----@return { place: string, name: string }[] lines of all the files, for `config.locate`
-function config.check(options, read)
-  local lines = {}
-  local function check_file(path, text, depth)
-    each_line(path, text, function(words, place)
-      local name = words[1]:lower()
-      lines[#lines + 1] = { place = place, name = name, words = words }
-      if name ~= "include" and name ~= "aclfile" then
-        return rules[name] and rules[name](words, options)
-      end
-      local inner = words[2] and read(words[2]) -- Redis expands a pattern, and reports a missing file.
-      if depth >= INCLUDE_DEPTH_MAX then
-        return "the includes are nested too deeply"
-      elseif inner then
-        check_file(words[2], inner, depth + 1)
-      end
-    end)
-  end
-  check_file(options.redis_config, read(options.redis_config) or "", 0)
-  return lines
-end
-
--- Finds the line that Redis's complaint is about.
----@param lines table[] from `config.check`
+-- Names the line that Redis has rejected, without its values, which can be passwords.
+---@param path string of the operator's settings
+---@param text string the contents of that file
 ---@param output string what Redis printed
----@return string? place FILE:LINE
-function config.locate(lines, output)
-  local quoted = output:match(">>> '([^\n]*)'")
-  local wanted = quoted and table.concat(words_of(quoted), " ")
-  for _, line in ipairs(lines) do
-    if wanted == table.concat(line.words, " ") or not quoted and line.name == "aclfile" then
-      return line.place
+---@return string place
+function config.locate(path, text, output)
+  local rejected, number = output:match(">>> '(%S[^\n]*)'"), 0
+  if not rejected then
+    return path
+  end
+  for line in (text .. "\n"):gmatch("([^\n]*)\n") do
+    number = number + 1
+    if table.concat(words_of(line), " ") == table.concat(words_of(rejected), " ") then
+      return ("%s:%d"):format(path, number)
     end
   end
+  return ("%s: the included setting %s"):format(path, rejected:match("%S+"))
 end
 
 ---@class redis.User
 ---@field passwords string[]
 ---@field rules string[]
 ---@field place string
+---@field definition string[]? the words of its `user` line in a redis.conf; see trial.lua
 ---@field conflict string? the place of a line whose rules differ from those before it
 
 -- Parses lines of `NAME PASSWORD [ACL RULE...]`. A repeated name adds a password, and its rules if they differ.
@@ -184,7 +145,7 @@ function config.parse_users(path, text)
     if not (name:find("^[%w._-]+$") and password and password ~= "") then
       return "expected NAME PASSWORD [RULE...]"
     elseif name:find("^veena%-") then
-      return RESERVED
+      return config.RESERVED
     elseif name == "default" and words[3] then
       return "the user default takes only a password"
     end

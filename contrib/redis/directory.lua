@@ -18,12 +18,12 @@ local node ---@type member.Node
 local ports = {} -- by member id, then by shard key
 local ports_version = 0
 
--- The ports of the running servers.
+-- The ports of the servers that have loaded their data, and have all their users.
 ---@return table<string, integer>
 function directory.own_ports()
   local own = {}
   for key, s in pairs(shard.all) do
-    own[key] = s.process and s.port
+    own[key] = s.audited and s.port
   end
   return own
 end

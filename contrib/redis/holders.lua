@@ -48,6 +48,13 @@ local function knows_all(s, follower)
   return true
 end
 
+-- veena may hand the shard to any in-sync replica, and the old primary then stops at once. So a follower joins only
+-- when it could take over without delay, unless writes already wait for it. Agents before 0.5.0 do not report that.
+local function may_join(p, s, follower)
+  local is_needed = p.lead.in_sync_count < p.lead.min_in_sync
+  return knows_all(s, follower) and (follower.can_lead ~= false or is_needed)
+end
+
 -- Reports the followers' offsets. A replica that has left stays listed until another has all that it acknowledged.
 -- veena keeps its data and its member for as long, unless the primary is the only replica.
 ---@param p member.Partition
@@ -57,11 +64,12 @@ function holders.track(p, s)
   for id, follower in pairs(s.followers) do
     local offset = online[follower.addr] and online[follower.addr] + s.stream.shift
     follower.is_online = offset ~= nil
+    follower.can_lead = follower.can_lead and follower.is_online -- It may return through a full synchronisation.
     if not assigned[id] and id ~= p.assignment.target_id then
       replication.dismiss(s, id)
     elseif assigned[id] and offset then
       s.at.peers[id], highest = takeover.addr_of(p, id), math.max(highest, offset)
-      if is_electable(p, id) or knows_all(s, follower) then
+      if is_electable(p, id) or may_join(p, s, follower) then
         p:fetched(id, math.max(offset, 0), follower.registration)
       end
     end

@@ -4,6 +4,7 @@
 -- primary gives up its data and one of them takes over. Once it has finished, offsets are shifted to continue after the
 -- old ones, so that a replica with the new data is ahead of every replica without it.
 
+local capabilities = require "capabilities"
 local gate = require "gate"
 local loop = require "veena.member.loop"
 local marks = require "marks"
@@ -12,6 +13,8 @@ local net = require "net"
 local replication = require "replication"
 
 local ABANDON_S = 15
+local CONNECT_S = 2
+local NOT_EMPTY = "the shard is not empty; use --replace to discard its data"
 -- The source's Sentinels learn its replicas' addresses, and keep pointing those servers back at it for ever.
 local UNREACHABLE = "veena-import.invalid"
 
@@ -33,16 +36,43 @@ local function is_empty(s)
   return true
 end
 
-local function begin(s, request, p)
-  local source, stream = request.source, s.stream
+local function check_source(source)
+  check(net.tls or not source.tls, "a source with TLS needs agents with TLS")
+  local client <close> = net.client(source.host .. ":" .. source.port, CONNECT_S)
+  client.plain, client.login = true, {}
+  local ok, problem = pcall(client.call, client) -- Without a command, this only connects.
+  check(ok, ("the shard's primary cannot connect to %s"):format(problem))
+end
+
+local function check_primary(s, p)
+  local stream = s.stream
   check(p and stream and stream.leads == p.term and p:may_write(), "the shard has no writable primary; try again")
   check(not p.assignment.move_id, "the shard is moving; try again")
-  check(net.tls or not source.tls, "a source with TLS needs agents with TLS")
   for id, follower in pairs(s.followers) do
     check(follower.can_shift, "upgrade the agent " .. id .. " first")
   end
+end
+
+-- Raises if an import could not begin now. It changes nothing.
+---@param s redis.Shard
+---@param request { source: table?, replace: boolean? }
+---@param p member.Partition?
+---@return redis.Capabilities
+function import.check(s, request, p)
+  if request.source then
+    check_source(request.source)
+  end
+  check_primary(s, p)
+  check(request.replace or is_empty(s), NOT_EMPTY)
+  return capabilities.read(s)
+end
+
+local function begin(s, request, p)
+  check_source(request.source)
+  check_primary(s, p)
+  local source, stream = request.source, s.stream
   gate.hold(s)
-  check(request.replace or is_empty(s), "the shard is not empty; use --replace to discard its data")
+  check(request.replace or is_empty(s), NOT_EMPTY)
   member.log("%s: importing from %s:%s", s.key, source.host, source.port)
   replication.seal(s, p.epoch)
   s.import = { token = request.token, stream = stream, at = s.at, deadline = loop.now() + ABANDON_S }

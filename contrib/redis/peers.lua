@@ -15,7 +15,7 @@ local PROMOTION_S = 0.5 -- how long a follower's request waits for a takeover
 
 local peers = {}
 
-local actions = { import = import.serve }
+local actions = { import = import.serve, check_import = import.check }
 
 local function is_primary(s, p)
   return p and s.stream and s.stream.leads == p.term
@@ -94,7 +94,7 @@ end
 -- failure of this agent, and could start the next election. So one that must be declined anyway does not take it.
 local function is_untimely(s, action, request, p)
   if action ~= "follow" then
-    return action ~= "import" and request.epoch < s.promised
+    return (action == "seal" or action == "lend") and request.epoch < s.promised
   elseif p and p.role == "lead" and not is_primary(s, p) then
     s.promoted:wait(PROMOTION_S)
   end

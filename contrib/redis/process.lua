@@ -1,23 +1,20 @@
 -- Starting, probing and stopping a redis-server.
 
-local access = require "access"
-local config = require "config"
 local loop = require "veena.member.loop"
-local marks = require "marks"
-local member = require "veena.member"
 local net = require "net"
 local resp = require "resp"
 local storage = require "veena.member.storage"
 local uv = require "luv"
 
 local PROBE_TIMEOUT_S = 2
-local TRIAL_TIMEOUT_S = 30
 local PORT_ATTEMPTS = 5
 local OUTPUT_MAX = 256 << 10 -- bytes of the log that explain an exit; a crash report is long
-local PRIVATE_FILE, PRIVATE_DIR = tonumber("600", 8), tonumber("700", 8)
-local NO_PASSWORD = "Redis accepts clients without a password; give the user default its password in the aclfile"
+local PRIVATE_FILE = tonumber("600", 8)
 
-local process = {}
+local process = {
+  NO_PASSWORD = "Redis accepts clients without a password; give the user default its password in the aclfile or " ..
+    "its `user` line",
+}
 
 -- A shard keeps its port. It avoids those of other shards, which their clients may still have cached.
 ---@param options table
@@ -127,7 +124,7 @@ function Process:probe(addr)
     local info = resp.info(reply)
     return info.process_id == tostring(self.pid) and info or nil -- Another process may have taken the port.
   elseif reply:find("without any password configured", 1, true) then
-    error(NO_PASSWORD, 0)
+    error(process.NO_PASSWORD, 0)
   elseif reply:find(": WRONGPASS") or reply:find(": NOPERM") or reply:find(": ERR ") or reply:find("certificate") then
     error("Redis rejects the agent: " .. reply, 0)
   end
@@ -156,89 +153,6 @@ function process.run_temporary(program, dir, ip, render, use)
     end
   end
   return ok, problem, output
-end
-
--- Returns why Redis rejects one of the users.
-local function try_users(client, users)
-  for name, user in pairs(users) do
-    local ok, problem = pcall(access.set_user, name, function(command) return client:call(command) end, user)
-    if not ok then
-      return ("%s: %s"):format(user.place, problem:match("ERR (.*)") or error(problem, 0))
-    end
-  end
-end
-
--- The operator may have renamed the commands for marks. The agent then runs without them, and warns of the effect.
-local function try_marks(client)
-  local function works(name, effect)
-    local ok, problem = pcall(client.call, client, marks.commands("", 1)[name])
-    if ok or problem:find(": OOM") then
-      return name
-    end
-    member.log("warning: without %s, %s (%s)", name, effect, problem:match(": (.*)"))
-  end
-  marks.command = works("EVAL", "a full server writes no marks") or
-    works("MSET", "the shards' positions are unknown after a crash")
-  works("MGET", "a shard's position may be unknown after a crash")
-end
-
-local function try_commands(client, options)
-  local stranger <close> = net.client(client.addr, TRIAL_TIMEOUT_S)
-  stranger.login = {}
-  if net.password and not select(2, pcall(stranger.call, stranger, { "INFO" })):find("NOAUTH") then
-    error(NO_PASSWORD, 0)
-  end
-  client:call({ "CONFIG", "SET", table.unpack(config.ENFORCED) }, { "REPLICAOF", "NO", "ONE" }, { "PING" },
-    { "WAIT", 0, 1 }, { "CLIENT", "KILL", "TYPE", "pubsub" }, { "CONFIG", "SET", "min-replicas-to-write", 0 })
-  try_marks(client)
-  local problem = try_users(client, access.users)
-  if problem then
-    error(problem, 0)
-  end
-  options.databases = math.tointeger(client:call{ "CONFIG", "GET", "databases" }[2])
-  options.rewrite_percentage = client:call{ "CONFIG", "GET", "auto-aof-rewrite-percentage" }[2]
-end
-
--- Calls `use(client, options)` for an empty server with the agent's settings. Returns the same as `run_temporary`.
-local function run_trial(options, use)
-  local dir = options.dir .. "/trial"
-  assert(loop.execute{ "rm", "-rf", "--", dir } and uv.fs_mkdir(dir, PRIVATE_DIR))
-  local ok, problem, output = process.run_temporary(options.redis_server, dir, options.bind, function(port)
-    return config.render(options, { dir = assert(uv.fs_realpath(dir)), port = port, password = net.password })
-  end, function(server, port)
-    local addr, deadline = options.bind .. ":" .. port, loop.now() + TRIAL_TIMEOUT_S
-    repeat
-      loop.sleep(0.02)
-      if server.ended or loop.now() > deadline then
-        error("Redis does not start: " .. server:last_words(), 0)
-      end
-    until (server:probe(addr) or {}).loading == "0"
-    local client <close> = access.own_client(addr, TRIAL_TIMEOUT_S)
-    use(client, options)
-  end)
-  loop.execute{ "rm", "-rf", "--", dir }
-  return ok, problem, output
-end
-
--- Raises if a shard could not work with the agent's settings. Notes what they do, in `options` and `marks.command`.
----@param options table
-function process.check_settings(options)
-  local lines = options.redis_config and config.check(options, storage.read) or {}
-  local ok, problem, output = run_trial(options, try_commands)
-  local place = config.locate(lines, output)
-  if not ok then
-    error(place and place .. ": " .. problem or problem, 0)
-  end
-end
-
--- A trial that cannot run, as on a full disk, finds no problem, because it must not keep a revoked password valid.
----@param options table
----@param users table<string, redis.User>
----@return string? problem why Redis rejects one of them
-function process.try_users(options, users)
-  local problem
-  pcall(run_trial, options, function(client) problem = try_users(client, users) end)
-  return problem
 end
 
 return process

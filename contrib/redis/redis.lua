@@ -12,13 +12,15 @@ local listener = require "listener"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
 local net = require "net"
-local process = require "process"
 local roles = require "roles"
 local shard = require "shard"
 local storage = require "veena.member.storage"
+local trial = require "trial"
 local uv = require "luv"
+local warnings = require "warnings"
 
 local STUCK_S, STUCK_PRIMARY_S = 15, 60 -- A server whose commands hang or fail for this long is restarted.
+local STUCK_STOPPING_S = 240 -- A server responds to nothing while it saves its data. The systemd unit allows 300.
 local HANDOVER_S = 5 -- how long a stopping agent waits for its successors
 
 local agent ---@type member.Node
@@ -88,7 +90,8 @@ local function restart_stuck_servers(node)
   for key, s in pairs(shard.all) do
     local p = node.partitions[key]
     s.stuck_s = s.stuck_s and s.stuck_s + 1
-    if (s.stuck_s or 0) > (p and p.role == "lead" and p:is_current() and STUCK_PRIMARY_S or STUCK_S) then
+    local limit_s = p and p.role == "lead" and p:is_current() and STUCK_PRIMARY_S or STUCK_S
+    if (s.stuck_s or 0) > (s.is_stopping and STUCK_STOPPING_S or limit_s) then
       s:kill(("it has served no command for %d s"):format(s.stuck_s))
     end
   end
@@ -108,7 +111,7 @@ function driver.open(node)
   if net.is_loopback(o.bind) and o.host ~= o.bind and o.host ~= "localhost" then
     member.log("warning: %s resolves to the loopback address %s, which other hosts cannot reach", o.host, o.bind)
   end
-  process.check_settings(o)
+  trial.check_settings(o)
   uv.fs_mkdir(o.dir .. "/shards", tonumber("700", 8))
   shard.was_stopped_cleanly = node.previous_session ~= nil
   for _, key in ipairs(driver.list()) do
@@ -119,7 +122,7 @@ function driver.open(node)
     while true do
       loop.sleep(1)
       api.try("reload the credentials", access.load, o)
-      api.try("reload the users", access.load_users, o, process.try_users)
+      api.try("reload the users", access.load_users, o, trial.check_users)
     end
   end)
   loop.spawn(function()
@@ -161,12 +164,13 @@ function driver.drop(p)
 end
 
 ---@return table<string, number>
+---@return string? warning
 function driver.load()
   local bytes = 0
   for _, s in pairs(shard.all) do
     bytes = bytes + (s.stream and tonumber(s.info.used_memory) or 0)
   end
-  return { bytes = bytes, capacity = shard.options.capacity or uv.get_total_memory() }
+  return { bytes = bytes, capacity = shard.options.capacity or uv.get_total_memory() }, warnings.collect(agent)
 end
 
 -- Runs `fn` for all running shards at once, and raises the last failure.

@@ -1,6 +1,6 @@
-# The Redis demo, the comparison with Sentinel, and the Redis tests that `make check` leaves out.
+# The Redis demo, the Redis benchmarks, and the Redis tests that `make check` leaves out.
 
-.PHONY: demo bench-sentinel redis-clients redis-random
+.PHONY: demo bench-sentinel bench-redis-restart redis-clients redis-random
 demo: ## Install dependencies, and run three servers and six Redis agents under load
 	$(call install_debs,$(BUILD_DEBS) $(REDIS_DEBS))
 	@$(MAKE) $(parallel) all
@@ -9,6 +9,10 @@ demo: ## Install dependencies, and run three servers and six Redis agents under 
 bench-sentinel: all $(B)/release/lib/proc.so ## Benchmark Redis failover against Sentinel (SHARDS='1 30' ROUNDS=3 FAULTS=kill DETECT_S=10)
 	$(call install_debs,$(TEST_DEBS) $(REDIS_DEBS) $(SENTINEL_DEBS))
 	@$(on_idle) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/sentinel.lua
+
+bench-redis-restart: all $(B)/release/lib/proc.so ## Benchmark the pause of a large Redis shard in a restart, against an empty one (MB=1024 ROUNDS=5)
+	$(call install_debs,$(TEST_DEBS) $(REDIS_DEBS))
+	@$(on_idle) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/redis_restart.lua
 
 redis-clients: all $(B)/release/lib/proc.so ## Test Redis failover with five client libraries, Celery and BullMQ (needs npm, go, mvn, pip)
 	$(Q)mkdir -p $(B)/redis-clients && cp tests/interop/redis-clients/* $(B)/redis-clients

@@ -117,6 +117,7 @@ function replication.admit(s, request)
   end
   s.followers[request.id], follower.addr, follower.registration = follower, request.addr, request.registration
   follower.can_shift, follower.has_asked, follower.known = request.can_shift, true, request.known
+  follower.can_lead = request.can_lead
   for id in pairs(request.known and request.known.peers or {}) do
     request.known.peers[id] = s.at.peers[id] -- The follower replaces its list with the one in the response.
   end

@@ -107,9 +107,14 @@ function roles.lead(p)
   if s.gate == "open" then
     marks.advance(s)
   end
-  audit.check_connections(s)
+  audit.count_full_syncs(s)
   p.stats = { bytes = tonumber(info.used_memory) or 0 }
   return s.at.offset
+end
+
+-- A takeover waits until the AOF holds the data, which takes a whole rewrite after a restart or a full synchronisation.
+local function can_lead(s)
+  return s.stream ~= nil and s.stream.synced == true and s.info.master_link_status == "up" and s.aof_is_current == true
 end
 
 -- Neither the lock nor the callback may wait for a frozen primary, because its successor needs both. So this starts a
@@ -122,7 +127,7 @@ local function ask_primary(p, s, final)
     state.asking = true
     local request = { epoch = p.epoch, to = a.owner_id, registration = p.registration, freeze = final and a.move_id,
       is_restarted = not quorum.is_running(s.at), is_cut_off = state.down_since ~= nil,
-      known = { epoch = s.at.epoch, peers = s.at.peers } }
+      known = { epoch = s.at.epoch, peers = s.at.peers }, can_lead = can_lead(s) }
     local server = s.process
     loop.spawn(function()
       local ok, source = pcall(replication.ask, s, takeover.addr_of(p, a.owner_id) or "", "follow", request)

@@ -53,6 +53,7 @@ local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "
 ---@field serves_reads boolean? also without a primary
 ---@field heard { id: string, at: number }? which agent last admitted it, and when
 ---@field stuck_s integer? for how long commands have hung or failed
+---@field is_stopping boolean? the server is writing its last RDB, and the agent then exits
 ---@field crashed boolean? the server exited, and veena does not know yet
 ---@field problem string? why the server does not run
 ---@field damage string? why its files cannot be used
@@ -62,7 +63,7 @@ local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "
 ---@field audited table? see audit.lua
 ---@field lent_at number? when a new primary last asked for its position or data
 ---@field full_syncs integer? that the server has started for its replicas
----@field rejected string? Redis's count of rejected connections, when it last had a free one
+---@field first_users table<string, redis.User>? the users with which the server was started
 ---@field exits integer? in quick succession
 ---@field wake function? calls the driver again
 local Shard = {}
@@ -323,13 +324,14 @@ local function launch(s)
   -- With another name for the AOF, Redis would start empty. With fewer databases, it would merge some.
   s:save{ port = s.port, stopped = false, short = s.at.short, found = s.scanned or false,
     databases = math.max(s.saved.databases or 0, options.databases) }
+  local users = access.users
   local settings = config.render(options, { dir = assert(uv.fs_realpath(s.dir)), port = s.port, password = net.password,
     from_rdb = expected ~= nil, aof_name = (aof.measure(s.dir) or {}).name, databases = s.saved.databases,
-    holds_rewrites = true })
+    holds_rewrites = true, users = users })
   local started, server = loop.now(), nil
   server = process.start(options.redis_server, s.dir, settings, function() on_exit(s, server, started) end)
   -- No timeout: a command that was given up could still run later, out of order.
-  s.process, s.expected, s.stuck_s = server, expected, 0
+  s.process, s.expected, s.stuck_s, s.first_users = server, expected, 0, users
   s.redis = access.own_client(options.bind .. ":" .. s.port)
   s.mark_client = access.own_client(s.redis.addr)
   storage.write(s.dir .. "/pid", tostring(server.pid), true) -- for the watchdog
@@ -387,6 +389,7 @@ function Shard:stop()
     return server:kill("the agent is stopping")
   end
   local found = can_resume and (self.scanned or self.aof_is_current and marks.scan(self))
+  self.is_stopping = true
   pcall(self.redis.call, self.redis, { "SHUTDOWN", can_resume and "SAVE" or "NOSAVE", "NOW", "FORCE" })
   for _ = 1, 500 do
     if server.ended then
@@ -471,7 +474,7 @@ end
 -- Returns INFO, and the dump.rdb that the server had at that moment. A synchronisation can replace it at any time.
 local function read_info(s, ...)
   local commands, stamp = { ... }, rdb_stamp_of(s)
-  commands[#commands + 1] = { "INFO", "replication", "persistence", "memory", "clients", "stats" }
+  commands[#commands + 1] = { "INFO", "replication", "persistence", "memory", "clients", "stats", "errorstats" }
   local info = resp.info(s:call(table.unpack(commands)))
   if rdb_stamp_of(s) ~= stamp then
     return read_info(s)

@@ -7,10 +7,10 @@ local access = require "access"
 local config = require "config"
 local credentials = require "veena.credentials"
 local json = require "veena.json"
+local loader = require "loader"
 local loop = require "veena.member.loop"
 local net = require "net"
 local options = require "veena.options"
-local process = require "process"
 local resp = require "resp"
 local storage = require "veena.member.storage"
 local term = require "veena.term"
@@ -28,6 +28,7 @@ Usage: veena run shards.lua [OPTION...] COMMAND
   --agent HOST:PORT        Any agent; the default is 127.0.0.1:26379
   --redis-password-file, --redis-server, --redis-tls-ca, --redis-tls-cert, --redis-tls-key
                            As for the agent; only load and restore need a certificate
+  --redis-config FILE      Settings with which load and restore read the files; by default, the shard's modules
   --replace                Discard the data that the shard has
   --from TOPIC             Restore the backup of a topic with another name
   --source-user NAME, --source-password-file FILE, --source-tls
@@ -40,7 +41,7 @@ local OPTIONS = {
   { name = "redis-tls-cert", kind = "text" }, { name = "redis-tls-key", kind = "text" },
   { name = "replace", kind = "flag" }, { name = "source-user", kind = "text" },
   { name = "source-password-file", kind = "text" }, { name = "source-tls", kind = "flag" },
-  { name = "from", kind = "text" },
+  { name = "from", kind = "text" }, { name = "redis-config", kind = "text" },
 }
 
 local TIMEOUT_S = 10
@@ -182,38 +183,32 @@ function commands.import(name, addr)
   print(("%s has the data of %s, which now refuses writes"):format(name, addr))
 end
 
--- A temporary server loads the file, which validates it, and the shard then replicates from that server.
-local function load_file(shard, path, dir)
-  local ip = select(2, list_shards(shard.topic))
-  local password = ("%x%x"):format(("i8i8"):unpack(uv.random(16)))
-  check(uv.fs_symlink(check(uv.fs_realpath(path), "cannot read " .. path), dir .. "/dump.rdb"))
-  check(not net.tls or o.redis_tls_cert, "with TLS, this command needs --redis-tls-cert and --redis-tls-key")
-  local settings = { bind = ip, host = ip, redis_tls_ca = net.tls and uv.fs_realpath(o.redis_tls_ca),
-    redis_tls_cert = net.tls and uv.fs_realpath(o.redis_tls_cert),
-    redis_tls_key = net.tls and uv.fs_realpath(o.redis_tls_key) }
-  local function render(port)
-    return config.render(settings, { dir = dir, port = port, password = password, from_rdb = true }) ..
-      "repl-diskless-sync yes\ndatabases 1024\n"
-  end
-  check(process.run_temporary(o.redis_server, dir, ip, render, function(server, port)
-    local client <close> = net.client(ip .. ":" .. port, TIMEOUT_S)
-    client.login = { password }
-    repeat
-      loop.sleep(POLL_S)
-      check(not server.ended, ("cannot load %s: %s"):format(path, server:last_words()))
-      local ok, problem = pcall(client.call, client, { "REPLICAOF", "NO", "ONE" })
-      check(ok or problem:find("LOADING") or problem:find("ECONN") or server.ended, problem)
-    until ok
-    import_from(shard.name, { host = ip, port = port, password = password, tls = net.tls ~= nil },
-      function() return 0 end)
-  end))
+-- Raises if the shard could not import now. Returns what its primary can load.
+local function check_import(name, source)
+  local target
+  with_primary(name, function(shard)
+    local agent <close> = net.client(shard.agent, TIMEOUT_S)
+    local ok, reply = pcall(agent.call, agent, { "VEENA", "check_import", json.encode{ key = shard.key, id = "import",
+      to = shard.owner, epoch = shard.epoch, source = source, replace = o.replace } })
+    if ok then
+      target = json.decode(reply)
+    else
+      -- Agents before 0.5.0 do not know this request.
+      check(reply:find("invalid VEENA request"), ("%s: %s"):format(name, reply:match(": ERR (.*)") or reply))
+      target = { databases = 1024 }
+    end
+  end)
+  return target
+end
+
+-- Calls `use(source)` while a temporary server has the file's data.
+local function with_file(shard, path, use)
+  local _, ip = list_shards(shard.topic)
+  loader.run({ path = path, ip = ip, target = check_import(shard.name), options = o }, use)
 end
 
 local function load_shard(shard, path)
-  local dir = check(uv.fs_mkdtemp((os.getenv("TMPDIR") or "/tmp") .. "/veena-load-XXXXXX"))
-  local ok, problem = pcall(load_file, shard, path, uv.fs_realpath(dir))
-  loop.execute{ "rm", "-rf", "--", dir }
-  check(ok, problem)
+  with_file(shard, path, function(source) import_from(shard.name, source, function() return 0 end) end)
   print(("%s has the data of %s"):format(shard.name, path))
 end
 
@@ -243,6 +238,13 @@ function commands.restore(topic, dir)
       ("%s has %d shards, but %s %s"):format(topic, #shards, path_of(partition),
         partition < #shards and "is missing; --from selects another topic's files" or "exists too"))
   end
+  -- Each file is loaded twice, because this host may not have the memory for all of them at once.
+  for _, shard in ipairs(shards) do
+    local ok, problem = pcall(with_file, shard, path_of(shard.partition), function(source)
+      check_import(shard.name, source)
+    end)
+    check(ok, ("%s\nNo shard was changed."):format(problem))
+  end
   for _, shard in ipairs(shards) do
     load_shard(shard, path_of(shard.partition))
   end
@@ -251,7 +253,7 @@ end
 ---@param topic any
 ---@param dir any
 function commands.backup(topic, dir)
-  local shards = list_shards(topic)
+  local shards, paths = list_shards(topic), {}
   check(loop.execute{ "mkdir", "-p", "-m", "700", "--", dir }, "cannot create " .. dir)
   uv.os_unsetenv("REDISCLI_AUTH")
   if net.password then
@@ -265,6 +267,10 @@ function commands.backup(topic, dir)
         "cannot back up " .. shard.name)
     end)
     storage.sync(path .. ".new")
+    table.insert(paths, path)
+  end
+  -- A backup that fails halfway must not replace a part of the previous one.
+  for _, path in ipairs(paths) do
     check(os.rename(path .. ".new", path))
   end
   storage.sync(dir)

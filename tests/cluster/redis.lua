@@ -2,6 +2,7 @@
 
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
+local release = require "cluster.release"
 local socket = require "socket"
 local resp = dofile "contrib/redis/resp.lua"
 local proc = harness.proc
@@ -74,6 +75,12 @@ function redis.write_file(c, name, text)
 	assert(assert(io.open(path .. ".new", "wb")):write(text)):close()
 	assert(os.rename(path .. ".new", path))
 	return path
+end
+
+-- Runs shards.lua, which must succeed, and returns its output.
+function redis.tool(c, format, ...)
+	return release.run("%s run contrib/redis/shards.lua --agent 127.0.0.1:%d --redis-password-file %s/admin-password %s",
+		VEENA, c.sentinels[1], c.dir, format:format(...))
 end
 
 function redis.row(c)

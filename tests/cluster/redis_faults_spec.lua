@@ -175,17 +175,6 @@ function faults.endless_full_syncs(c, a, b)
 	call(port, { "CONFIG", "SET", "rdb-key-save-delay", 0 })
 end
 
-function faults.rejects_clients(c, a)
-	local port = port_of(c, a)
-	call(port, { "CONFIG", "SET", "maxclients", 4 })
-	eventually(30000, "a new primary", function()
-		pcall(call, port, { "PING" })
-		return redis.row(c).owner_id ~= a
-	end)
-	redis.wait_logged(c, a, "reached maxclients")
-	proc.kill(tonumber(harness.read(redis.dir(c, a) .. "/pid")), proc.SIGKILL)
-end
-
 -- The replica is promoted while its AOF still predates the synchronisation.
 function faults.resync_then_crash(c, a, b, d)
 	local port, pid = port_of(c, b), redis.pid(port_of(c, b))
@@ -467,7 +456,7 @@ describe("Redis agents", function()
 
 	describe("#extended", function()
 		case("repeats_with_wait_alone writes_after_rewrites snapshot_of_clean_stop")
-		case("endless_full_syncs rejects_clients")
+		case("endless_full_syncs")
 		case("isolated_with_subscriber")
 		case("renamed_command")
 		case("endless_script")

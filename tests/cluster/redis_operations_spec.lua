@@ -5,9 +5,7 @@ local harness = require "cluster.harness"
 local redis = require "cluster.redis"
 local release = require "cluster.release"
 local socket = require "socket"
-local proc, eventually, call = harness.proc, harness.eventually, redis.call
-
-local VEENA = os.getenv("VEENA") or "build/veena"
+local proc, eventually, call, tool = harness.proc, harness.eventually, redis.call, redis.tool
 
 -- The balancer would interrupt an import, by moving the leadership back after a failover.
 local function create(c)
@@ -23,11 +21,6 @@ local function confirm(c, command)
 		return reply == "OK" and replicas == 1 and port
 	end)
 	return port, redis.wait_in_sync(c, 2)
-end
-
-local function tool(c, format, ...)
-	return release.run("%s run contrib/redis/shards.lua --agent 127.0.0.1:%d --redis-password-file %s/admin-password %s",
-		VEENA, c.sentinels[1], c.dir, format:format(...))
 end
 
 -- Sends the text, closes this side, and returns all that arrives.
@@ -46,14 +39,27 @@ describe("Redis agents", function()
 		local acl = redis.write_file(c, "users.acl", "user app on >password ~* +@all\n")
 		for text, args in pairs {
 			["extra:2: Redis does not start"] = { "--redis-config", "maxmemory 1gb\nmaxmemroy 1gb\n" },
-			["extra:1: failover needs CONFIG"] = { "--redis-config", 'rename-command CONFIG ""\n' },
-			["extra:1: Redis accepts clients without a password"] = { "--redis-config", "aclfile " .. acl },
+			["extra: failover needs CONFIG"] = { "--redis-config", 'rename-command CONFIG ""\n' },
+			["extra: Redis accepts clients without a password"] = { "--redis-config", "aclfile " .. acl },
 			["acl|setuser"] = { "--redis-config", ("user default on >%s ~* &* +@all -acl|setuser"):format(redis.PASSWORD) },
 			["extra:2: Error in ACL SETUSER"] = { "--redis-users", "a password\nb password +nonsense\n" },
 		} do
 			redis.start(c, "r1", args[1], redis.write_file(c, "extra", args[2]))
 			assert.equal(1, proc.wait(c.agents.r1.pid, 30000))
 			redis.wait_logged(c, "r1", text)
+		end
+		local settings = redis.write_file(c, "extra", ("include %s/*.included\n"):format(c.dir))
+		for line, text in pairs {
+			['rename-command Psync ""'] = "failover needs PSYNC", ["rename-command INFO other"] = "failover needs INFO",
+			['rename-command ACL ""'] = "failover needs ACL", ["CLUSTER-ENABLED yes"] = "cluster-enabled is set",
+			["tls-replication yes"] = "TLS", ["maxclients 8"] = "maxclients is 8", ["user veena-x on"] = "reserved",
+			["user default on nopass +@all"] = "without a password", ['dir "open'] = "the included setting dir",
+		} do
+			redis.write_file(c, "a.included", line .. "\n")
+			local logged = #harness.read(c.dir .. "/r1.agent.log")
+			redis.start(c, "r1", "--redis-config", settings)
+			assert.equal(1, proc.wait(c.agents.r1.pid, 30000), line)
+			assert.matches(text, harness.read(c.dir .. "/r1.agent.log"):sub(logged + 1), 1, true)
 		end
 		assert.not_matches("%.lua:%d", harness.read(c.dir .. "/r1.agent.log"))
 	end)

@@ -101,6 +101,15 @@ describe("Redis agents", function()
 		end
 	end
 
+	if os.getenv("NEW_REDIS") then
+		redis.case("are not restored through a Redis whose format they cannot read", function(c)
+			begin(c)
+			redis.tool(c, "backup kv %s/backup", c.dir)
+			assert.matches("newer format.*No shard was changed", select(2, pcall(redis.tool, c,
+				"restore kv %s/backup --replace --redis-server %s", c.dir, os.getenv("NEW_REDIS"))))
+		end)
+	end
+
 	if os.getenv("NEW_REDIS") and harness.scaled(false, true) then
 		redis.case("report a replica that cannot apply a command, until its host is upgraded", function(c)
 			local a = begin(c)

@@ -28,11 +28,8 @@ end
 
 -- An error must name the line.
 local function check_files(bytes)
-	local options = { redis_config = "f", redis_password_file = "p" }
-	local ok, result = pcall(config.check, options, function(path) return path == "f" and bytes or nil end)
-	assert(ok or result:find("^f:%d+: "), result)
-	if ok then config.locate(result, bytes) end
-	ok, result = pcall(config.parse_users, "f", bytes)
+	assert(config.locate("f", bytes, ">>> '" .. bytes:sub(1, 64) .. "'"):find("^f"))
+	local ok, result = pcall(config.parse_users, "f", bytes)
 	assert(ok or result:find("^f:%d+: "), result)
 	for _, file in ipairs(aof.parse_manifest(bytes)) do assert(not file.name:find("/")) end
 	local mark = resp.command { "MSET" }

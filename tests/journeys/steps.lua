@@ -4,6 +4,7 @@ local clients = require "journeys.clients"
 local harness = require "cluster.harness"
 local machines = require "journeys.machines"
 local operator = require "journeys.operator"
+local redis = require "journeys.redis"
 local setup = require "journeys.setup"
 local await, follow, run = operator.await, operator.follow, operator.run
 
@@ -102,12 +103,16 @@ end)
 
 step("backup", {}, function()
 	follow(BACKUPS, "Back up")
-	clients.await_progress()
-	local began = operator.now()
-	follow(REDIS, "Move data in and out", { replace = { ["/usr/share"] = "usr/share" } })
-	clients.check_restored("restored", began)
-	run("veena --yes topics delete restored")
+	redis.back_up_and_restore()
 end)
+
+step("redis-import", {}, redis.import)
+
+step("redis-settings", {}, redis.change_settings)
+
+step("redis-limits", { needs = "redis-settings" }, redis.reach_limits)
+
+step("redis-password", {}, redis.rotate_password)
 
 -- No other step stalls a client for long enough to test that health reports it.
 step("stop-workers", {}, function()

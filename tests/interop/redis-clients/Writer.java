@@ -14,7 +14,7 @@ public class Writer {
     static final String PASSWORD = System.getenv("REDISCLI_AUTH");
 
     static void jedis(List<Integer> ports) throws InterruptedException {
-        var config = DefaultJedisClientConfig.builder().password(PASSWORD).build();
+        var config = DefaultJedisClientConfig.builder().user("app").password(PASSWORD).build();
         var agents = ports.stream().map(port -> new HostAndPort("127.0.0.1", port)).collect(Collectors.toSet());
         var pool = new JedisSentinelPool("kv-0", agents, config, config);
         for (int i = 1; ; i++) {
@@ -30,9 +30,9 @@ public class Writer {
     }
 
     static void lettuce(List<Integer> ports) throws InterruptedException {
-        var uri = RedisURI.builder().withSentinelMasterId("kv-0").withPassword(PASSWORD.toCharArray());
+        var uri = RedisURI.builder().withSentinelMasterId("kv-0").withAuthentication("app", PASSWORD.toCharArray());
         for (int port : ports) uri.withSentinel(RedisURI.Builder.redis("127.0.0.1", port)
-                .withPassword(PASSWORD.toCharArray()).build());
+                .withAuthentication("app", PASSWORD.toCharArray()).build());
         var client = RedisClient.create(uri.build());
         client.setOptions(ClientOptions.builder().autoReconnect(false).build());
         for (int i = 1; ; i++) {

@@ -7,6 +7,7 @@ local redis = require "cluster.redis"
 local proc, eventually, call = harness.proc, harness.eventually, redis.call
 
 local DIR = assert(os.getenv("CLIENTS"), "run `make redis-clients`")
+local APP_PASSWORD = "app-password" -- The clients log in as the user app, which has key rules.
 local JAVA = { "java", "-XX:TieredStopAtLevel=1", "-cp", DIR .. "/jars/*", DIR .. "/Writer.java" }
 
 local CLIENTS = {
@@ -63,12 +64,13 @@ end
 describe("stock Redis clients", function()
 	redis.case("follow failovers, and lose no write that they confirm", function(c)
 		c.nodes[1]:patch("/v1/settings", { failover_after_s = 10 }, 200)
-		redis.begin(c, 3)
+		local users = redis.write_file(c, "users", ("app %s ~values +@all\n"):format(APP_PASSWORD))
+		redis.begin(c, 3, function(agent) agent.flags = { "--redis-users", users } end)
 		datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
 		datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
 		redis.primary(c, "kv-0")
 		for name, client in pairs(CLIENTS) do
-			local argv = { out = c.dir .. "/" .. name, env = { "REDISCLI_AUTH=" .. redis.PASSWORD }, table.unpack(client[1]) }
+			local argv = { out = c.dir .. "/" .. name, env = { "REDISCLI_AUTH=" .. APP_PASSWORD }, table.unpack(client[1]) }
 			argv[#argv + 1] = client[2]
 			for _, port in ipairs(c.sentinels) do argv[#argv + 1] = tostring(port) end
 			c:spawn(argv)

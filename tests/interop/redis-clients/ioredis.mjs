@@ -6,7 +6,7 @@ import Redis from "ioredis";
 const password = process.env.REDISCLI_AUTH;
 const shard = new Redis({
 	sentinels: process.argv.slice(2).map((port) => ({ host: "127.0.0.1", port: Number(port) })),
-	name: "kv-0", password, sentinelPassword: password, failoverDetector: true,
+	name: "kv-0", username: "app", password, sentinelUsername: "app", sentinelPassword: password, failoverDetector: true,
 	autoResendUnfulfilledCommands: false, maxRetriesPerRequest: 0,
 });
 shard.on("error", () => {});

@@ -12,7 +12,9 @@ import (
 
 func main() {
 	password := os.Getenv("REDISCLI_AUTH")
-	options := &redis.FailoverOptions{MasterName: "kv-0", Password: password, SentinelPassword: password}
+	options := &redis.FailoverOptions{
+		MasterName: "kv-0", Username: "app", Password: password, SentinelUsername: "app", SentinelPassword: password,
+	}
 	for _, port := range os.Args[1:] {
 		options.SentinelAddrs = append(options.SentinelAddrs, "127.0.0.1:"+port)
 	}

@@ -3,7 +3,7 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createSentinel } from "redis";
 
-const options = { password: process.env.REDISCLI_AUTH };
+const options = { username: "app", password: process.env.REDISCLI_AUTH };
 const shard = createSentinel({
 	sentinelRootNodes: process.argv.slice(2).map((port) => ({ host: "127.0.0.1", port: Number(port) })),
 	name: "kv-0", nodeClientOptions: options, sentinelClientOptions: options,

@@ -82,7 +82,8 @@ end
 
 describe("job queues", function()
 	redis.case("keep running through planned handovers and crashes", function(c)
-		local users = redis.write_file(c, "users", ("app %s ~* &* +@all +client|list\n"):format(redis.PASSWORD))
+		local rules = "~bull:* ~*celery* ~_kombu* ~unacked* &* +@all +client|list"
+		local users = redis.write_file(c, "users", ("app %s %s\n"):format(redis.PASSWORD, rules))
 		redis.begin(c, 3, function(agent)
 			agent.flags = { "--redis-users", users, "--redis-server", os.getenv("NEW_REDIS") or "redis-server" }
 		end)

@@ -2,6 +2,8 @@
 
     keys.py write         write a new key to each shard, again and again
     keys.py list TOPIC    print each key as SHARD_NUMBER KEY VALUE
+    keys.py get SHARD KEY print one value
+    keys.py crowd SHARD   open connections to the primary without end, as a leaking pool does
 """
 import itertools
 import pathlib
@@ -16,15 +18,18 @@ import events
 # A WAIT makes the replicas acknowledge everything at once, so the writes without it need shards of their own.
 WITH_WAIT, WITHOUT_WAIT = (0, 1, 2), (3, 4, 5)
 
-PASSWORD = pathlib.Path("/run/week/redis.users").read_text().split()[1]
 GUIDE = pathlib.Path("/run/new/share/doc/veena/docs/redis.md").read_text()
 CONNECT, WRITE = re.search(r"```python\n(.*?master_for.*?\n)(.*?)```", GUIDE, re.DOTALL).groups()
+
+
+def read_password():
+    return pathlib.Path("/run/week/redis.users").read_text().split()[1]
 
 
 def connect(name):
     """Returns the recipe's variables."""
     variables = {}
-    exec(CONNECT.replace('"..."', repr(PASSWORD)).replace('"cache-0"', repr(name)), variables)
+    exec(CONNECT.replace('"..."', repr(read_password())).replace('"cache-0"', repr(name)), variables)
     return variables
 
 
@@ -40,6 +45,8 @@ def write_plain(variables, key):
 def keep_writing(client, write, number):
     variables = connect(f"cache-{number}")
     for sequence in itertools.count():
+        if variables["options"]["password"] != read_password():
+            variables = connect(f"cache-{number}")
         key = f"key{sequence}"
         try:
             outcome = ("ok", key, "value") if write(variables, key) else ("error", "not confirmed")
@@ -57,8 +64,22 @@ def list_keys(topic):
             print(number, key.decode(), value.decode())
 
 
+def crowd(name):
+    variables = connect(name)
+    while True:
+        try:
+            variables["shard"].connection_pool.get_connection("PING")
+        except redis.RedisError:
+            time.sleep(events.INTERVAL_S)
+
+
 if sys.argv[1] == "list":
     list_keys(sys.argv[2])
+elif sys.argv[1] == "get":
+    recipe = connect(sys.argv[2])
+    print(recipe["shard"].get(sys.argv[3]).decode())
+elif sys.argv[1] == "crowd":
+    crowd(sys.argv[2])
 else:
     for shard in WITH_WAIT:
         events.start(keep_writing, "wait", write_confirmed, shard)

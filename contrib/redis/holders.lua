@@ -50,9 +50,14 @@ end
 
 -- veena may hand the shard to any in-sync replica, and the old primary then stops at once. So a follower joins only
 -- when it could take over without delay, unless writes already wait for it. Agents before 0.5.0 do not report that.
-local function may_join(p, s, follower)
-  local is_needed = p.lead.in_sync_count < p.lead.min_in_sync
-  return knows_all(s, follower) and (follower.can_lead ~= false or is_needed)
+-- Until then its offset is kept below the high watermark. That still shows progress, so its move is not aborted.
+local function report_joining(p, id, follower, offset)
+  if follower.can_lead == false and p.lead.in_sync_count >= p.lead.min_in_sync then
+    offset = math.min(offset, (p.lead.high_watermark or 0) - 1)
+  end
+  if offset >= 0 then
+    p:fetched(id, offset, follower.registration)
+  end
 end
 
 -- Reports the followers' offsets. A replica that has left stays listed until another has all that it acknowledged.
@@ -69,8 +74,10 @@ function holders.track(p, s)
       replication.dismiss(s, id)
     elseif assigned[id] and offset then
       s.at.peers[id], highest = takeover.addr_of(p, id), math.max(highest, offset)
-      if is_electable(p, id) or may_join(p, s, follower) then
+      if is_electable(p, id) then
         p:fetched(id, math.max(offset, 0), follower.registration)
+      elseif knows_all(s, follower) then
+        report_joining(p, id, follower, math.max(offset, 0))
       end
     end
   end

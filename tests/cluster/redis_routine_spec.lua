@@ -31,9 +31,9 @@ local function fill(port, keys, bytes)
 		("x"):rep(bytes) })
 end
 
-local function is_in_sync(c, id)
+local function replica_of(c, id)
 	for _, replica in ipairs(redis.row(c).replicas) do
-		if replica.id == id then return replica.in_sync == true end
+		if replica.id == id then return replica end
 	end
 end
 
@@ -87,12 +87,24 @@ describe("a Redis shard", function()
 	end, nil, 10)
 
 	redis.case("has a restarted replica in sync only once it could take over", function(c)
-		fill(begin(c, { replicas = 3, min_in_sync = 2 }, ""), 40, 1)
+		local port = begin(c, { replicas = 3, min_in_sync = 2 }, "")
+		fill(port, 3000, 1)
 		local id = restart_with_slow_rewrite(c)
-		eventually(30000, id .. " is in sync", function() return is_in_sync(c, id) end)
+		-- Its offset must advance meanwhile, or veena would abort the move of a large shard.
+		for _ = 1, 2 do
+			local before = replica_of(c, id).leo
+			eventually(30000, "progress", function()
+				call(port, { "INCR", "count" })
+				return replica_of(c, id).leo ~= before
+			end)
+			assert.is_falsy(replica_of(c, id).in_sync)
+		end
+		-- The agent turns the AOF on again, which starts a quick rewrite.
+		call(port_of(c, id), { "CONFIG", "SET", "rdb-key-save-delay", 0, "appendonly", "no" })
+		redis.wait_in_sync(c)
 		local state = info(port_of(c, id))
 		assert.same({ "1", "0" }, { state.aof_enabled, state.aof_rewrite_in_progress })
-	end)
+	end, nil, 10)
 
 	redis.case("does not wait for that if its writes need the replica", function(c)
 		fill(begin(c, { replicas = 2, min_in_sync = 2 }, ""), 1000, 1)

@@ -594,10 +594,10 @@ describe("Redis agents", function()
 			create_fixed(c, 4, 2)
 			local a, b, d = settle(c)
 			local e, restore = spares(c)[1], back_up(c)
-			local function saved(id) return harness.read(redis.dir(c, id) .. "/state.json"):match('"offset":(%d+)') end
+			local function saved(id) return harness.http.decode(harness.read(redis.dir(c, id) .. "/state.json")).offset end
 			for _, id in ipairs { b, d } do redis.stop(c, id, proc.SIGTERM) end
 			-- With equal checkpoints, recovery prefers the three replicas of the backup.
-			eventually(10000, "the checkpoint", function() return tonumber(saved(a)) >= tonumber(saved(b)) end)
+			eventually(10000, "the checkpoint", function() return saved(a) >= saved(b) end)
 			local roll_back = snapshot(c, a)
 			change_replicas(c, "add", e)
 			confirm(c, 1)

@@ -62,35 +62,45 @@ local function measure_round(c)
 	return longest
 end
 
+local function prepare(side)
+	local c = harness.new { auth = redis.PASSWORD, flags = { "--own-partitions", "off" } }
+	side.cluster, side.pauses, c.redis_tree = c, {}, os.getenv("DRIVER_TREE")
+	c:start()
+	redis.begin(c, 3)
+	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
+	redis.wait_copied(c)
+	fill(c, side.megabytes)
+	redis.start_traffic(c, 1, 0.02)
+end
+
 -- Prints a row, and returns the median.
-local function measure(c, megabytes)
-	local pauses = {}
-	fill(c, megabytes)
-	for round = 1, ROUNDS do pauses[round] = measure_round(c) end
+local function report(side)
+	local pauses = side.pauses
 	table.sort(pauses)
 	local median = (pauses[(ROUNDS + 1) // 2] + pauses[ROUNDS // 2 + 1]) / 2
-	local lost, total = redis.count_lost(c, "kv-0")
-	print(("| %d MB | %.0f ms | %d to %d ms | %d of %d |"):format(megabytes, median, pauses[1], pauses[ROUNDS], lost,
+	local lost, total = redis.count_lost(side.cluster, "kv-0")
+	print(("| %d MB | %.0f ms | %d to %d ms | %d of %d |"):format(side.megabytes, median, pauses[1], pauses[ROUNDS], lost,
 		total))
 	assert(lost == 0, "confirmed writes were lost")
 	return median
 end
 
-local function compare(c)
-	c:start()
-	c.redis_tree = os.getenv("DRIVER_TREE")
-	redis.begin(c, 3)
-	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
-	redis.wait_copied(c)
-	redis.start_traffic(c, 1, 0.02)
+-- The two clusters take turns, so that a change in the machine's load affects both.
+local function compare(large, empty)
+	prepare(large)
+	prepare(empty)
+	for round = 1, ROUNDS do
+		empty.pauses[round] = measure_round(empty.cluster)
+		large.pauses[round] = measure_round(large.cluster)
+	end
 	print("| Shard | Longest pause, median | Range | Lost writes |\n|---|---|---|---|")
-	local empty = measure(c, 0)
-	return measure(c, MEGABYTES) / empty
+	return report(large) / report(empty)
 end
 
-io.stdout:setvbuf("line")
-local c = harness.new { auth = redis.PASSWORD, flags = { "--own-partitions", "off" } }
-local ok, ratio = pcall(compare, c)
-c:close()
+local sides = { { megabytes = MEGABYTES }, { megabytes = 0 } }
+local ok, ratio = pcall(compare, table.unpack(sides))
+for _, side in ipairs(sides) do
+	if side.cluster then side.cluster:close() end
+end
 assert(ok, ratio)
 print(("ratio %.2f; the goal is at most %d: %s"):format(ratio, RATIO_MAX, ratio <= RATIO_MAX and "met" or "MISSED"))

@@ -3,7 +3,7 @@
 #define SERVICE_FLEET_H
 
 #include "fsm/fleet.h"
-#include "fsm/members/members.h"
+#include "fsm/members/tags.h"
 
 /* The settings in effect, including those that only the placement policy sets so far. */
 MUST_CHECK int svc_get_fleet(struct store_txn *txn, struct arena *arena, struct fsm_fleet *out);
@@ -11,11 +11,8 @@ MUST_CHECK int svc_get_fleet(struct store_txn *txn, struct arena *arena, struct 
 MUST_CHECK int svc_get_fleets(struct store_txn *txn, struct arena *arena, struct fsm_fleet *out,
                               struct fsm_fleet *placed);
 
-/* The value of `key` in a member's JSON tags; p is NULL if it has none. */
-struct str svc_find_tag(struct str tags, struct str key, struct arena *arena);
-/* The same for a member. With `or_label`, a label stands in for a missing tag. */
-struct str svc_find_member_tag(const struct fsm_member *m, struct str name, bool or_label, struct arena *arena);
-/* The group of a member by that tag, or "" if it has none. As in placement, a label stands in for a missing tag. */
+/* The group of a member by the tag `key`, or "" if it has none. As in placement, a label stands in for a missing tag.
+ */
 struct str svc_member_group(const struct fsm_member *m, struct str key, struct arena *arena);
 
 #endif /* SERVICE_FLEET_H */

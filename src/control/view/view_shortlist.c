@@ -9,9 +9,9 @@
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "fsm/changes/changes.h"
+#include "fsm/members/tags.h"
 #include "fsm/serving/withheld.h"
 #include "model/protocol.h"
-#include "service/fleet.h"
 
 enum { QUERY = 2, KEY_FUNCTION, KEY_ARGUMENT, TAG_CACHE }; /* stack slots */
 
@@ -119,7 +119,7 @@ static LUA_JUMPS size_t group_by_site(lua_State *L, const struct cluster_view *v
 		const struct fsm_member_counts n = view_add_planned(v, m->id, row.counts);
 		all[i].leads = n.leads;
 		all[i].count = q->copies > 1 ? (int64_t)n.leads + n.follows : (int64_t)fsm_member_load(&n) - n.leads;
-		join_site(&sites, svc_find_member_tag(m, q->site_tag, true, v->scratch), &space[i], &all[i]);
+		join_site(&sites, fsm_find_member_tag(m, q->site_tag, true, v->scratch), &space[i], &all[i]);
 	}
 	return sites.named;
 }

@@ -19,7 +19,7 @@
 
 static bool has_tag(struct str tags, struct str key, struct str value, struct arena *arena)
 {
-	const struct str found = svc_find_tag(tags, key, arena);
+	const struct str found = fsm_find_tag(tags, key, arena);
 
 	return found.p && str_eq(found, value);
 }

@@ -18,7 +18,7 @@ const char *svc_find_unused_tag(const struct fsm_fleet *fleet, enum fsm_fleet_se
 		bool is_used = false;
 
 		FSM_EACH_MEMBER (m, members)
-			is_used = is_used || svc_find_member_tag(m, name, s <= FSM_FLEET_SUBSITE_TAGS, arena).p != NULL;
+			is_used = is_used || fsm_find_member_tag(m, name, s <= FSM_FLEET_SUBSITE_TAGS, arena).p != NULL;
 		if (!is_used)
 			return arena_printf(arena,
 			                    "%s: no member has the tag '" STR_FMT "'; `veena members` shows the tags",
@@ -39,7 +39,7 @@ static bool has_several_sites(const struct fsm_fleet *fleet, const struct fsm_me
 
 	for (size_t i = 0; i < members->count; i++) {
 		const struct str site =
-		    svc_find_member_tag(&members->rows[i], str_of(fleet->values[FSM_FLEET_SITE_TAG]), true, arena);
+		    fsm_find_member_tag(&members->rows[i], str_of(fleet->values[FSM_FLEET_SITE_TAG]), true, arena);
 
 		if (site.len && first.len && !str_eq(site, first))
 			return true;
@@ -144,7 +144,7 @@ static const char *find_shared_site(const struct svc_layout_facts *f, const stru
 		for (size_t k = 0; k < set->count; k++)
 			is_leaving |= str_eq(set->items[k].replaces, set->items[i].id);
 		if (m && !is_leaving)
-			sites[i] = svc_find_member_tag(m, tag, true, arena);
+			sites[i] = fsm_find_member_tag(m, tag, true, arena);
 		for (size_t k = 0; k < i && sites[i].len; k++) {
 			if (str_eq(sites[k], sites[i]))
 				return arena_printf(arena, STR_FMT " and " STR_FMT " are both in " STR_FMT " " STR_FMT,

@@ -99,7 +99,7 @@ static void check_sites(struct store_txn *txn, const struct fsm_members *members
 	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++) {
 		if (!m->offers)
 			continue;
-		if (svc_find_tag(m->tags, tag, arena).len || svc_find_tag(m->labels, tag, arena).len)
+		if (fsm_find_tag(m->tags, tag, arena).len || fsm_find_tag(m->labels, tag, arena).len)
 			any = true;
 		else if (m->alive && !m->draining)
 			add_name(&missing, m, false);

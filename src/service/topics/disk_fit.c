@@ -43,7 +43,7 @@ static double *list_space(struct svc_task *t, const struct fsm_members *members,
 		const double capacity = read_stat(t, key, "capacity", 0);
 		const double left = capacity * (fsm_fleet_max_disk(fleet) - HEADROOM) - read_stat(t, key, "bytes", 0);
 
-		if (m->draining || !m->offers || (tag.len && !str_eq(svc_find_tag(m->tags, tag, &t->arena), pool)))
+		if (m->draining || !m->offers || (tag.len && !str_eq(fsm_find_tag(m->tags, tag, &t->arena), pool)))
 			space[i] = -1;
 		else
 			space[i] = capacity <= 0 ? 1e30 : left > 0 ? left : 0;

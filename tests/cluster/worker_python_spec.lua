@@ -60,6 +60,8 @@ routes = veena.Routes("t")
 move_to("127.0.0.1:2")
 move_to("127.0.0.1:3")
 if os.fork() == 0:
+    client.request("POST", "/v1/cluster/members", {"id": "b1", "addr": "127.0.0.1:9"})
+    assert address() == "127.0.0.1:9", "the first lookup used the routes from before the fork"
     move_to("127.0.0.1:4")
     os._exit(0)
 assert os.wait()[1] == 0
@@ -67,8 +69,42 @@ client.request("DELETE", "/v1/topics/t")
 wait_until(lambda: address() == "topic_not_found")
 client.request("POST", "/v1/topics", {"name": "t"})
 move_to("127.0.0.1:5")
+client.request("PATCH", "/v1/topics/t", {"partitions": 17})
+wait_until(lambda: routes.lookup("a").shard == veena.shard_of("a", 17))
+move_to("127.0.0.1:6")
 routes = None
 wait_until(lambda: threading.active_count() == 1)
+]]
+
+-- The server responds as 0.4.0 does. Only its stream has the new address.
+local OLD_SERVER_PROGRAM = [[
+import http.server, json, threading, time, veena
+
+def table(addr):
+    return {"routes": [{"partition": 0, "leader": "b1", "addr": addr, "alive": True}]}
+
+RESPONSES = {
+    "/v1/topics/t/routes": (200, table("old:1")),
+    "/v1/topics/t/routes/watch": (200, {"op": "put", "index": 7, "record": table("new:1")}),
+    "/v1/topics/t/routes/watch?changes=true": (400, {"code": "bad_parameter", "error": "unknown parameter"}),
+}
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        status, body = RESPONSES[self.path]
+        self.send_response(status)
+        self.send_header("X-Veena-Node", "n1")
+        self.end_headers()
+        self.wfile.write(json.dumps(body).encode() + b"\n")
+
+server = http.server.HTTPServer(("127.0.0.1", 0), Handler)
+threading.Thread(target=server.serve_forever, daemon=True).start()
+routes = veena.Routes("t", veena.Client([f"http://127.0.0.1:{server.server_port}"]))
+deadline = time.monotonic() + 30
+while routes.lookup("a").addr != "new:1":
+    assert time.monotonic() < deadline
+    time.sleep(0.01)
+server.shutdown()
 ]]
 
 describe("the Python package", function()
@@ -99,11 +135,17 @@ describe("the Python package", function()
 	end)
 
 	local without_partitions = { nodes = 1, flags = { "--own-partitions", "off" } }
-	harness.case("follows routes through a fork and a deletion, and then ends its thread", without_partitions, function(c)
+	harness.case("follows routes through a fork, deletion and growth, and ends its thread", without_partitions, function(c)
 		local n, sh = c.nodes[1], shell(c)
 		n:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201)
 		n:post("/v1/topics", { name = "t" }, 201)
 		sh:write("program.py", ROUTES_PROGRAM)
+		sh:ok("PYTHONPATH=$OLDPWD/contrib/python /usr/bin/python3 -B program.py")
+	end)
+
+	harness.case("follows the whole tables of a server before 0.5.0", { nodes = 1, start = false }, function(c)
+		local sh = shell(c)
+		sh:write("program.py", OLD_SERVER_PROGRAM)
 		sh:ok("PYTHONPATH=$OLDPWD/contrib/python /usr/bin/python3 -B program.py")
 	end)
 

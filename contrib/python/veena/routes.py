@@ -51,6 +51,7 @@ class Routes:
         if not self._thread.is_alive():  # A forked process does not inherit the thread.
             with self._starting:
                 if not self._thread.is_alive():
+                    self._follower.refresh()  # The inherited table is as old as the fork.
                     self._thread = self._follower.start()
         table = self._follower.table
         if isinstance(table, Error):
@@ -89,8 +90,8 @@ class _Follower:
             except _Stopped:
                 return
             except Error as error:
-                if error.is_refusal:
-                    self._confirm_refusal()
+                if error.is_refusal:  # A refused stream alone cannot tell a deleted topic from a server that lags.
+                    self.refresh()
                 self.stopped.wait(REFUSED_RETRY_S if error.is_refusal else RETRY_S)
 
     def _follow_stream(self) -> None:
@@ -119,8 +120,8 @@ class _Follower:
                     raise Error("the changed routes do not fit the table")
                 self.table[route.shard] = route
 
-    def _confirm_refusal(self) -> None:
-        """A refused stream alone cannot tell a deleted topic from a server that lags."""
+    def refresh(self) -> None:
+        """Reads the whole table while no stream is open. Keeps the last one if no server is reachable."""
         try:
             self.table = self._fetch()
         except Error as error:

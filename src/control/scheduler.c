@@ -33,7 +33,6 @@
 #define REST_FACTOR 20      /* a lane rests this many times as long as its turn took */
 #define SETTLE_MS 1000      /* after the latest arrival */
 #define SWEEP_AGAIN_MS 1000 /* a change sweeps no sooner after the last sweep */
-#define CREATE_GAP_MS 1000  /* A longer pause ends a burst of creates. */
 #define STATE_RETRY_MS 20   /* while the term's first entry is not applied */
 
 void passes_init(struct passes *p, struct control *c, const char *policy_dir)
@@ -282,7 +281,7 @@ static void pace_rebalance(struct passes *p, uint64_t now_ms)
  * burst of creates, a rebalance that has nothing else to do runs only once per tick. */
 static void yield_to_creates(struct passes *p, uint64_t now_ms)
 {
-	const uint64_t quiet_ms = atomic_load(&p->lane.shared->pending.placed_ms) + CREATE_GAP_MS;
+	const uint64_t quiet_ms = atomic_load(&p->lane.shared->pending.burst_ends_ms);
 	if (now_ms >= p->next_plan_ms && now_ms < quiet_ms && p->only_evens_counts)
 		p->next_plan_ms = sooner(quiet_ms, p->planned_ms + TICK_MS);
 }

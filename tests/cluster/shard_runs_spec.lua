@@ -120,6 +120,20 @@ describe("shards", function()
 		await_shards(fleet, new, 23)
 	end)
 
+	-- Each of the 22 moves needs a plan of its own, so they would time out if the plans yielded to the creates.
+	harness.case("keep moving during a burst of creates", CLUSTER, function(c)
+		local node, fleet = begin(c, 44)
+		node:patch("/v1/settings", { max_transfers = 1 }, 200)
+		fleet:add(JOBS)
+		fleet:settle(44)
+		local new = fleet:add(JOBS)
+		fleet:run("the new worker has its half", function()
+			node:post("/v1/topics", { name = "t", partitions = 100 })
+			node:delete("/v1/topics/t", 204)
+			return #new.shards == 22
+		end)
+	end)
+
 	harness.case("stop going to a worker whose first starts stall or fail", CLUSTER, function(c)
 		local node, fleet = begin(c, 9)
 		node:patch("/v1/settings", { move_stall_s = 1 }, 200)
@@ -176,6 +190,8 @@ describe("shards", function()
 		local node, fleet = begin(c, 8)
 		local good = fleet:add(JOBS)
 		fleet:settle(8)
+		-- Only its next heartbeat proves the worker. Beside one that has only failed, the new worker would be a spare.
+		fleet:run("the good worker is ready", function() return good.ready end)
 		for partition = 0, 7 do good:release("jobs/" .. partition, "the database is down") end
 		fleet:settle(8)
 		local bad = fleet:add(JOBS, nil, REPORTING)

@@ -16,6 +16,12 @@
 
 #define ENTRY_TRANSFERS 16 /* One stale transfer rejects its whole entry, so they stay small. */
 
+/* New topics do not even out the shards of existing ones, so a rollout of workers must not wait for creates. */
+static bool creates_could_replace(const struct cluster_view *v, const struct plan_intent *in)
+{
+	return !v->scope && (str_is(in->goal, "replicas") || str_is(in->goal, "topics") || str_is(in->goal, "leaders"));
+}
+
 static void add_intent(struct passes *p, struct entry_builder *b, const struct plan_intent *in)
 {
 	const bool transfer = in->leader.len > 0;
@@ -25,8 +31,7 @@ static void add_intent(struct passes *p, struct entry_builder *b, const struct p
 	                                     : "move.planned";
 	const struct str from = in->replicated && !transfer ? in->from : in->owner;
 	const struct str to = transfer ? in->leader : in->abort ? in->target : in->to;
-	p->only_evens_counts &=
-	    str_is(in->goal, "replicas") || str_is(in->goal, "topics") || str_is(in->goal, "leaders");
+	p->only_evens_counts &= creates_could_replace(&p->lane.lv.view, in);
 	plan_add_intent(b, in, p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES],
 	                transfer && pass_held_back(p, CMD_LEADER_ELECT, true));
 	log_info(event, "topic=" STR_FMT " partition=%lld from=" STR_FMT " to=" STR_FMT " reason=\"" STR_FMT "\"",
@@ -108,8 +113,11 @@ static void run_plan(struct passes *p, struct view_scope *scope)
 void rebalance_turn(struct passes *p)
 {
 	struct lane_view *lv = &p->lane.lv;
-	if (p->sweep_due && !p->sweep_is_stuck)
-		return; /* Place first: that may even out the members without copying data. */
+	if (p->sweep_due && !p->sweep_is_stuck) {
+		/* Place first: that may even out the members without copying data. A repair may still be due. */
+		p->only_evens_counts = false;
+		return;
+	}
 	p->wanted[POLICY_REBALANCE] = false;
 	if (lv->view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
 		return;

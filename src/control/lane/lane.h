@@ -38,8 +38,8 @@ struct pending_placement {
 struct pending {
 	pthread_mutex_t lock;
 	struct pending_placement planned[PENDING_MAX];
-	size_t next;                /* ring */
-	_Atomic uint64_t placed_ms; /* monotonic time of the last placement */
+	size_t next;                    /* ring */
+	_Atomic uint64_t burst_ends_ms; /* monotonic; until then, creates count as a burst */
 };
 
 /* State of all lanes; any thread may use it. */

@@ -12,6 +12,8 @@
 #include "fsm/topics/topics.h"
 
 #define PLANNED_FOR_MS 5000 /* an entry that is not applied by then was refused or lost */
+#define BURST_MS_PER_PARTITION 10
+#define BURST_GAP_MS 1000 /* A longer pause ends any burst of creates. */
 
 static void forget(struct pending_placement *p)
 {
@@ -133,6 +135,15 @@ static void remember(struct pending_placement *slot, const struct fsm_members *m
 	}
 }
 
+/* The rebalance yields to a burst of creates. A few small topics a second even out next to nothing, and may never stop,
+ * so each placement extends the burst only in proportion to its size. */
+static void extend_burst(struct pending *plans, size_t partitions)
+{
+	const uint64_t now_ms = clock_mono_ms(), ends_ms = atomic_load(&plans->burst_ends_ms);
+	const uint64_t left_ms = (ends_ms > now_ms ? ends_ms - now_ms : 0) + partitions * BURST_MS_PER_PARTITION;
+	atomic_store(&plans->burst_ends_ms, now_ms + (left_ms < BURST_GAP_MS ? left_ms : BURST_GAP_MS));
+}
+
 void pending_end(const struct lane *l, struct str topic, size_t asked, const struct place_result *a, uint64_t now_ms)
 {
 	struct pending *plans = &l->shared->pending;
@@ -143,7 +154,7 @@ void pending_end(const struct lane *l, struct str topic, size_t asked, const str
 		slot->index = slot->looked_at = l->lv.view.index;
 		slot->until_ms = now_ms + PLANNED_FOR_MS;
 		remember(slot, l->lv.view.members, asked, a);
-		atomic_store(&plans->placed_ms, clock_mono_ms());
+		extend_burst(plans, a->placed);
 	}
 	pthread_mutex_unlock(&plans->lock);
 }

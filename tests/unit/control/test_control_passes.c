@@ -1,6 +1,7 @@
 /* When the leader's passes run, and what becomes of them beside others' writes. */
 #include "tests/support/control_world.h"
 
+#include "base/clock.h"
 #include "control/control_internal.h"
 
 /* ---- what is planned ---- */
@@ -303,7 +304,7 @@ static void assert_plans_in_burst(uint32_t slots, bool at_once)
 {
 	struct fsm_member_extra x;
 
-	atomic_store(&control->shared.pending.placed_ms, now + 60000);
+	atomic_store(&control->shared.pending.burst_ends_ms, now + 60000);
 	control->passes.planned_ms = now - 9000;
 	assert_starts_a_pass(CMD_SETTING, &(struct cmd_setting){ S("max_moves"), { .value = slots, .set = true } },
 	                     at_once ? slots : slots - 1);
@@ -327,6 +328,54 @@ static void test_only_the_balancing_of_counts_yields_to_creates(void **state)
 	assert_plans_in_burst(2, false);
 	assert_plans_in_burst(3, true);
 	assert_plans_in_burst(4, true); /* The repair is still in flight. */
+}
+
+static void test_a_burst_lasts_in_proportion_to_its_partitions(void **state)
+{
+	(void)state;
+	struct lane *lane = &control->requests.lane;
+	const struct str n1 = S("n1");
+	const struct place_result one = { .owners = &(struct str_list){ &n1, 1 }, .placed = 1 };
+
+	begin_term();
+	assert_true(lane_open_view(lane, now));
+	const uint64_t began_ms = clock_mono_ms();
+
+	for (uint64_t count = 1; count <= 200; count++) {
+		const uint64_t length_ms = count < 100 ? 10 * count : 1000;
+
+		pending_begin(lane, now);
+		pending_end(lane, S("t"), 1, &one, now);
+		assert_in_range(atomic_load(&control->shared.pending.burst_ends_ms), began_ms + length_ms,
+		                clock_mono_ms() + length_ms);
+	}
+	lane_close_view(lane);
+}
+
+static void test_a_plan_that_waited_for_a_sweep_does_not_yield_to_creates(void **state)
+{
+	(void)state;
+	struct fsm_member_extra x;
+
+	create("t", 5);
+	begin_term();
+	run(1000);
+	push("rebalance", PLAN_WITH("{ 'repair' }"));
+	add_broker("b1");
+	run(3000);
+	control->passes.next_plan_ms = now;
+	control->passes.next_sweep_ms = now + 1000;
+	create("u", 1);
+	assert_int_equal(
+	    apply_command(CMD_SETTING, &(struct cmd_setting){ S("max_moves"), { .value = 1, .set = true } }), 0);
+	control->passes.only_evens_counts = false; /* as after a member's change */
+	for (int i = 0; i < 60; i++) {
+		atomic_store(&control->shared.pending.burst_ends_ms, now + 1000);
+		run(50);
+	}
+	assert_int_equal(fsm_get_member_extra(look(), S("b1"), &x), 0);
+	fsm_read_end(&reader);
+	assert_int_equal(x.counts.coming, 1);
 }
 
 /* ---- who is dead ---- */
@@ -497,6 +546,8 @@ int main(void)
 		TEST(test_changes_start_a_pass),
 		TEST(test_plans_do_not_wait_for_what_cannot_be_placed),
 		TEST(test_only_the_balancing_of_counts_yields_to_creates),
+		TEST(test_a_burst_lasts_in_proportion_to_its_partitions),
+		TEST(test_a_plan_that_waited_for_a_sweep_does_not_yield_to_creates),
 		TEST(test_dead_mark_names_its_heartbeat),
 		TEST(test_who_left_the_configuration_is_dead),
 		TEST(test_silent_voters_keep_a_quorum),

@@ -64,7 +64,7 @@ lint-workflow:
 HELM ?= helm
 PROMTOOL ?= promtool
 lint-chart:
-	$(call if_installed,$(HELM),tests/deploy/check-chart $(HELM) $(RELEASE) $(FROM))
+	$(call if_installed,$(HELM),tests/deploy/check-chart $(HELM) $(RELEASE))
 lint-alerts:
 	$(call if_installed,$(PROMTOOL),$(LUA) tests/deploy/alerts.lua $(PROMTOOL) $(B)/lint/alerts.json)
 

@@ -46,7 +46,8 @@ runs after a scale-down has removed its servers. */}}
 {{- $count := min .Values.replicas (dig "spec" "replicas" .Values.replicas $set) }}
 {{- if and (ge $count 3) (ne (get $before "veena/pod-template") (include "veena.serverPodHash" .)) }}
 {{- $script := printf `%sveena health --wait --timeout 20s --without %s-%d --ignore only_replica,no_failover || {
-  echo "This upgrade restarts the servers, which could end the quorum. If it is the repair, add --set skipChecks=$(date +%%s)." >&2
+  echo "This upgrade restarts the servers, which could end the quorum. If it is the repair, see" >&2
+  echo "docs/operations/kubernetes.md#repair-a-server-that-is-down. To proceed anyway, add --set skipChecks=$(date +%%s)." >&2
   exit 1
 }` (include "veena.script" (list . "skip-if-down")) $name (sub $count 1) }}
 ---

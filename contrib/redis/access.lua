@@ -147,13 +147,21 @@ local function may_write(rules, call)
   return false
 end
 
--- Every user gets the connection commands, also after -@all. Only a rule that names SELECT confines one to database 0.
-local function denies_select(rules)
-  local is_denied = false
+-- Every user gets the connection commands, also after -@all. Only -select confines one, to database 0 and those that
+-- later rules such as +select|2 allow. Returns the rules that restore this restriction.
+local function select_rules(rules)
+  local kept = {}
   for _, rule in ipairs(rules) do
-    is_denied = rule:lower() == "-select" or is_denied and not GRANTS_SELECT[rule:lower()]
+    local name = rule:lower()
+    if name == "-select" then
+      kept = { name, "+select|0" } -- Some clients select their database even if it is the default one.
+    elseif GRANTS_SELECT[name] then
+      kept = {}
+    elseif kept[1] and name:find("^%+select|") then
+      table.insert(kept, name)
+    end
   end
-  return is_denied
+  return kept
 end
 
 -- Lists the rules that deny a command which `set_user` grants to every user.
@@ -195,9 +203,8 @@ function access.set_user(name, call, user)
     lists_clients = rule:lower() == "+client|list" or lists_clients and not DENIES_CLIENT_LIST[rule:lower()]
   end
   fixed[#fixed + 1] = lists_clients and "+client|list" or nil
-  fixed[#fixed + 1] = denies_select(rules) and "-select" or nil
   fixed[#fixed + 1] = may_write(rules, call) and ("(+incr +incrby ~%s)"):format(marks.COUNTER) or nil
-  return call(set_user(name, "reset", user.passwords, rules, fixed))
+  return call(set_user(name, "reset", user.passwords, rules, fixed, select_rules(rules)))
 end
 
 -- A replica logs in with its own agent's password, which differs from ours during a rotation.

@@ -3,6 +3,7 @@
 local access = require "access"
 local config = require "config"
 local gate = require "gate"
+local headroom = require "headroom"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
 local net = require "net"
@@ -83,6 +84,7 @@ function audit.run(s)
     restore(s)
   end
   gate.update(s)
+  headroom.update(s)
   if info.aof_last_write_status == "err" then
     error("Redis cannot write its AOF: " .. s.process:last_words(), 0)
   elseif not s.aof_is_current and info.aof_last_bgrewrite_status == "err" then

@@ -60,18 +60,32 @@ local function report_joining(p, id, follower, offset)
   end
 end
 
+-- A follower has no offset until it has loaded its full copy, but veena aborts a move whose offset does not change.
+-- So a counter stands in for it, and stays below the high watermark, where it cannot make the follower in sync.
+-- Redis ends a copy that stalls for repl-timeout, and a follower that keeps starting again gets a `problem`.
+local function report_copying(p, id, follower)
+  local high_watermark = p.lead.high_watermark or 0
+  if high_watermark > 0 and not follower.problem then
+    follower.copy_ticks = (follower.copy_ticks or 0) + 1
+    p:fetched(id, follower.copy_ticks % high_watermark, follower.registration)
+  end
+end
+
 -- Reports the followers' offsets. A replica that has left stays listed until another has all that it acknowledged.
 -- veena keeps its data and its member for as long, unless the primary is the only replica.
 ---@param p member.Partition
 ---@param s redis.Shard
 function holders.track(p, s)
   local assigned, online, highest = p.lead and p.lead.followers or {}, replication.online(s.info), -1
+  local copying = replication.copying(s.info)
   for id, follower in pairs(s.followers) do
     local offset = online[follower.addr] and online[follower.addr] + s.stream.shift
     follower.is_online = offset ~= nil
     follower.can_lead = follower.can_lead and follower.is_online -- It may return through a full synchronisation.
     if not assigned[id] and id ~= p.assignment.target_id then
       replication.dismiss(s, id)
+    elseif assigned[id] and copying[follower.addr] and not is_electable(p, id) then
+      report_copying(p, id, follower)
     elseif assigned[id] and offset then
       s.at.peers[id], highest = takeover.addr_of(p, id), math.max(highest, offset)
       if is_electable(p, id) then

@@ -2,6 +2,7 @@
 
 local directory = require "directory"
 local gate = require "gate"
+local headroom = require "headroom"
 local holders = require "holders"
 local import = require "import"
 local json = require "veena.json"
@@ -79,6 +80,7 @@ function actions.follow(s, request, p)
   source.epoch, source.peers, source.single, source.history = at.epoch, at.peers, at.single, at.history
   source.start, source.shift, source.problem = stream.start, stream.shift, s.followers[request.id].problem
   source.mark, source.mark_end = at.mark, stream.mark_end
+  source.was_full = headroom.was_just_raised(s)
   if request.freeze and not p:freeze(request.freeze) then
     return nil
   elseif request.freeze then

@@ -31,6 +31,20 @@ function replication.online(info)
   return online
 end
 
+-- The replicas that await, receive or load a full copy. Redis lists one that is loading as online, at offset 0.
+---@param info table
+---@return table<string, boolean> by address
+function replication.copying(info)
+  local copying = {}
+  for i = 0, (tonumber(info.connected_slaves) or 0) - 1 do
+    local ip, port, state, offset = (info["slave" .. i] or ""):match("^ip=(.-),port=(%d+),state=(.-),offset=(%d+)")
+    if ip and (state ~= "online" or offset == "0" and info.offset > 0) then
+      copying[ip .. ":" .. port] = true
+    end
+  end
+  return copying
+end
+
 -- Deleting a replica's user also disconnects it.
 ---@param s redis.Shard
 ---@param id string
@@ -118,6 +132,7 @@ function replication.admit(s, request)
   s.followers[request.id], follower.addr, follower.registration = follower, request.addr, request.registration
   follower.can_shift, follower.has_asked, follower.known = request.can_shift, true, request.known
   follower.can_lead = request.can_lead
+  follower.cut_off_at = request.is_cut_off and loop.now() or nil
   for id in pairs(request.known and request.known.peers or {}) do
     request.known.peers[id] = s.at.peers[id] -- The follower replaces its list with the one in the response.
   end

@@ -148,10 +148,12 @@ local function accuse(p, problem)
   end
 end
 
-local function link_problem(p, s)
+local function link_problem(p, s, source)
   local is_down = s.info.master_link_status == "down" and s.info.master_sync_in_progress == "0"
   p.state.down_since = is_down and (p.state.down_since or loop.now()) or nil
-  return is_down and loop.now() - p.state.down_since > LINK_DOWN_S and "Redis cannot connect to the primary" or nil
+  if is_down and not source.was_full and loop.now() - p.state.down_since > LINK_DOWN_S then
+    return "Redis cannot connect to the primary"
+  end
 end
 
 local function is_in_sync(p)
@@ -160,6 +162,14 @@ local function is_in_sync(p)
       return replica.in_sync
     end
   end
+end
+
+-- veena aborts the move of an unreplicated shard unless this estimate changes. The server's memory grows only while it
+-- loads the copy, so the bytes of the transfer before that count too, as do the seconds of the AOF rewrite after it.
+local function copied_bytes(info)
+  local function number(name) return math.max(math.tointeger(info[name] or 0) or 0, 0) end
+  local received = info.loading == "0" and number("master_sync_read_bytes") or 0
+  return number("used_memory") + received + number("aof_current_rewrite_time_sec")
 end
 
 -- Serves a follower, and the target of a move.
@@ -173,8 +183,10 @@ function roles.follow(p, final)
     local _ <close> = s.lock()
     return prepare(p, s)
   end)
-  if ok and not is_prepared or not ok and not s.damage then
-    return not ok and error(is_prepared, 0) or nil
+  if ok and not is_prepared then
+    return nil, s.ready and copied_bytes(s.info) or nil
+  elseif not ok and not s.damage then
+    error(is_prepared, 0)
   end
   local reply = ask_primary(p, s, final)
   local _ <close> = s.lock()
@@ -194,11 +206,11 @@ function roles.follow(p, final)
       gate.allow_reads(s)
     end
     local is_synced = replication.attach(s, source, p.epoch)
-    accuse(p, link_problem(p, s))
+    accuse(p, link_problem(p, s, source))
     p:fail(source.problem)
     p.state.retry_s, s.heard = nil, { id = p.assignment.owner_id, at = loop.now() }
     audit.run(s)
-    return is_synced, math.tointeger(s.info.used_memory)
+    return is_synced, copied_bytes(s.info)
   elseif reply then
     accuse(p, reply.problem or nil)
     p.state.retry_s = (p.state.retry_s or RETRY_S / 2) * 1.5

@@ -61,6 +61,7 @@ local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "
 ---@field aof_is_current boolean? the AOF holds the data that is in memory
 ---@field rdb_stamp string? identifies the dump.rdb of the last INFO
 ---@field audited table? see audit.lua
+---@field headroom redis.Headroom? set while maxclients is raised for a replica
 ---@field lent_at number? when a new primary last asked for its position or data
 ---@field full_syncs integer? that the server has started for its replicas
 ---@field first_users table<string, redis.User>? the users with which the server was started
@@ -234,7 +235,7 @@ local function on_exit(s, server, started)
   s.process, s.ready, s.stream, s.import, s.expected, s.audited, s.stuck_s = nil, nil, nil, nil, nil, nil, nil
   s.followers, s.info, s.aof_is_current, s.crashed = {}, {}, nil, s.crashed or was_ready or from_rdb ~= nil
   s.gate, s.held_until, s.disconnect_at, s.is_paused = nil, nil, nil, nil
-  s.linked_at, s.serves_reads = nil, nil
+  s.linked_at, s.serves_reads, s.headroom = nil, nil, nil
   s.redis:close()
   s.mark_client:close()
   s.exits = loop.now() - started > STABLE_S and 1 or (s.exits or 0) + 1

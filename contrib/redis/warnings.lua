@@ -30,7 +30,7 @@ local function add_conditions(texts, name, s)
   local info, before = s.info, previous_info[s.process] or {}
   if rejects_clients(info, before) then
     table.insert(texts, ("%s rejects new clients, because it has reached maxclients (%s)"):format(name,
-      info.maxclients))
+      s.headroom and s.headroom.configured or info.maxclients))
   end
   if rejects_writes(info, before) then
     table.insert(texts, ("%s rejects writes, because it has reached maxmemory (%s)"):format(name, info.maxmemory_human))
@@ -53,6 +53,8 @@ function warnings.collect(node)
     if s and s.audited and s.stream then
       add_conditions(texts, p.topic .. "-" .. p.partition, s)
       infos[s.process] = s.info
+    elseif s and s.process then
+      infos[s.process] = previous_info[s.process] -- Otherwise old rejections would count again after a handover.
     end
   end
   table.sort(texts)

@@ -9,14 +9,16 @@ local resp = dofile "contrib/redis/resp.lua"
 local proc, eventually, call, port_of = harness.proc, harness.eventually, redis.call, redis.port_of
 
 local SERVER = os.getenv("REDIS_SERVER") or "redis-server"
+local MOVES = "/v1/cluster/moves"
 local APP, AS_APP = "app app-password ~key* +@all\n", { "AUTH", "app", "app-password" }
 
--- Starts one agent per replica. Their settings are included by a pattern. Returns the port of the primary of kv-0.
-local function begin(c, topic, settings, users)
+-- Starts the agents, by default one per replica. Their settings are included by a pattern. Returns the port of the
+-- primary of kv-0.
+local function begin(c, topic, settings, users, agents)
 	redis.write_file(c, "a.included", settings)
 	local flags = { "--redis-server", SERVER, "--redis-users", redis.write_file(c, "users", users or APP),
 		"--redis-config", redis.write_file(c, "settings", ("include %s/*.included\n"):format(c.dir)) }
-	redis.begin(c, topic.replicas, function(agent) agent.flags = flags end)
+	redis.begin(c, agents or topic.replicas, function(agent) agent.flags = flags end)
 	datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
 	topic.name, topic.partitions = "kv", topic.partitions or 1
 	datanodes.post(c, "/v1/topics", topic, 201)
@@ -48,6 +50,27 @@ local function restart_with_slow_rewrite(c)
 	return id
 end
 
+-- Moves the last replica of kv-0 to the agent that has none, and returns the id of that agent.
+local function start_move(c)
+	local row, is_used, from = redis.row(c), {}, nil
+	for _, replica in ipairs(row.replicas or { { id = row.owner_id } }) do
+		is_used[replica.id], from = true, replica.id
+	end
+	for id in pairs(c.agents) do
+		if not is_used[id] then
+			datanodes.post(c, "/v1/topics/kv/partitions/0/move",
+				{ topic_id = row.topic_id, target = id, from = row.replicas and from }, 202)
+			return id
+		end
+	end
+end
+
+-- The figure that must change, or veena aborts the move after move_stall_s.
+local function move_position(c)
+	local progress = datanodes.get(c, MOVES).moves[1].progress or {}
+	return progress.copied_records or progress.copied_bytes or 0
+end
+
 describe("a Redis shard", function()
 	redis.case("shows a full pool, a full memory and a weakened setting, and keeps its primary", function(c)
 		local port = begin(c, { replicas = 3 }, "maxclients 20\nmaxmemory 16mb\nno-appendfsync-on-rewrite yes\n")
@@ -61,7 +84,12 @@ describe("a Redis shard", function()
 		assert.matches("^OOM", call(port, { "SET", "key", 1 }).err)
 		call(port, { "CONFIG", "SET", "appendfsync", "everysec" })
 		local pool = {}
-		for i = 1, 30 do pool[i] = assert(socket.connect("127.0.0.1", port)) end
+		local function crowd(count)
+			for _ = 1, count do table.insert(pool, (assert(socket.connect("127.0.0.1", port)))) end
+		end
+		crowd(30)
+		redis.wait_logged(c, before.owner_id, "kv-0 rejects new clients")
+		crowd(5) -- Redis may have closed the last call's connection only after it rejected the others.
 		eventually(40000, "the notice", function()
 			local body = c.nodes[1]:get("/v1/health").body
 			return body:find('"status":"healthy"') and body:find("kv%-0 rejects new clients[^\"]*log has 2 more"), body
@@ -69,20 +97,29 @@ describe("a Redis shard", function()
 		redis.wait_logged(c, before.owner_id, "kv-0 rejects writes, because it has reached maxmemory")
 		redis.wait_logged(c, before.owner_id, "kv-0: appendfsync is everysec")
 
-		-- A follower that the pool locks out does not depose the primary either.
+		-- A restarted follower gets in, although the pool has taken its connection.
 		local follower = before.replicas[2].id
 		assert.equal(0, redis.stop(c, follower, proc.SIGTERM))
-		for i = 31, 35 do pool[i] = assert(socket.connect("127.0.0.1", port)) end
+		crowd(5)
 		redis.start(c, follower)
-		redis.wait_logged(c, follower, "Redis cannot connect to the primary")
+		eventually(30000, "the link", function() return info(port_of(c, follower)).master_link_status == "up" end)
 		for _, tcp in ipairs(pool) do
 			tcp:shutdown("both") -- The restarted agent has inherited the socket.
 			tcp:close()
 		end
 		eventually(10000, "a free connection", function()
-			return call(port, { "FLUSHALL" }, { "CONFIG", "SET", "appendfsync", "always" }) == "OK"
+			return call(port, { "CONFIG", "SET", "appendfsync", "always", "maxmemory-policy", "allkeys-lru" }) == "OK"
 		end)
-		eventually(40000, "no notice", function() return not c.nodes[1]:get("/v1/health").body:find("broker_warning") end)
+		eventually(10000, "the configured limit", function() return info(port).maxclients == "20" end)
+
+		-- A cache that stays full and evicts keys works as intended.
+		local written = 0
+		eventually(40000, "no notice", function()
+			written = written + 1
+			call(port, { "SET", "new" .. written, ("x"):rep(10000) })
+			return not c.nodes[1]:get("/v1/health").body:find("broker_warning")
+		end)
+		assert.not_equal("0", info(port).evicted_keys)
 		assert.equal(before.leader_epoch, redis.wait_in_sync(c)[1].leader_epoch)
 	end, nil, 10)
 
@@ -117,8 +154,33 @@ describe("a Redis shard", function()
 		assert.equal(0, proc.wait(c.agents[id].pid, 120000))
 	end)
 
+	for replicas = 1, 2 do
+		redis.case(("shows progress while a move sends and loads its data, with replicas=%d"):format(replicas), function(c)
+			local port = begin(c, { replicas = replicas }, "rdbcompression no\nkey-load-delay 50000\n"
+				.. "loading-process-events-interval-bytes 1024\n", nil, replicas + 1)
+			fill(port, 2000, 2000)
+			call(port, { "CONFIG", "SET", "rdb-key-save-delay", 50000 })
+			local target = start_move(c)
+			local function await_progress(field)
+				eventually(30000, field, function() return info(port_of(c, target))[field] == "1" end)
+				for _ = 1, 2 do
+					local before = move_position(c)
+					eventually(30000, "progress", function() return move_position(c) ~= before end)
+				end
+				assert.equal("1", info(port_of(c, target))[field])
+			end
+			await_progress("master_sync_in_progress")
+			-- The transfer starts again without the delay.
+			call(port, { "CONFIG", "SET", "rdb-key-save-delay", 0 }, { "CLIENT", "KILL", "TYPE", "replica" })
+			await_progress("loading")
+			call(port_of(c, target), { "CONFIG", "SET", "key-load-delay", 0 })
+			eventually(30000, "the end of the move", function() return not datanodes.get(c, MOVES).moves[1] end)
+			assert.equal(1, call(port_of(c, target), { "EXISTS", "key2000" }))
+		end, nil, 10)
+	end
+
 	redis.case("has its users and their rules while it loads", function(c)
-		local confined = "confined 'p \"w' ~key* +@all -select -ping\n"
+		local confined = "confined 'p \"w' ~key* +@all -select +select|2 -ping\n"
 		local port = begin(c, { replicas = 1 }, "user listed on\n", APP .. confined .. "leaver password\nlisted password\n")
 		redis.wait_logged(c, "r1", "users:2: -ping is overridden")
 		fill(port, 60, 2000)
@@ -136,6 +198,8 @@ describe("a Redis shard", function()
 		end)
 		assert.equal("OK", redis.raw(port, { "AUTH", "listed", "password" }))
 		assert.matches("NOPERM", select(2, redis.raw(port, { "AUTH", "confined", 'p "w' }, { "SELECT", 1 })).err)
+		assert.same({ "OK", "OK", "OK" },
+			{ redis.raw(port, { "AUTH", "confined", 'p "w' }, { "SELECT", 2 }, { "SELECT", 0 }) })
 		assert.same({ "OK", "OK" }, { redis.raw(port, AS_APP, { "SELECT", 1 }) })
 		eventually(10000, "the removal", function() return redis.raw(port, { "AUTH", "leaver", "password" }).err end)
 	end)

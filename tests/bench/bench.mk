@@ -33,8 +33,8 @@ export STATE_MIB ENTRIES
 .PHONY: bench-peers deps-peers
 deps-peers:
 	$(call install_debs,$(BUILD_DEBS) $(PEER_DEBS))
-bench-peers: deps-peers all $(BENCH_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/proc.so ## Benchmark against etcd, Redis and nginx (PART='writes reads' BRIEF=1)
-	@$(on_idle) $(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/peers.lua
+bench-peers: deps-peers all $(BENCH_VEENAD) $(OLD_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/proc.so ## Benchmark against etcd, Redis and nginx (PART='writes reads' BRIEF=1)
+	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/peers.lua
 
 .PHONY: bench-fleet
 bench-fleet: all $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark the controller with simulated brokers (SIZES=100x100000 PART=rack)

@@ -241,9 +241,10 @@ end
 
 -- etcd only stores one assignment for each new leader. It decides nothing and has no watchers.
 local function run_etcd(c, count, value, record)
-	local nodes = rivals.etcd(c, SERVERS)
-	steps.time({ servers = nodes }, record, "rack loss", grpc.run, c, rivals.etcd_leader(nodes).port,
-		grpc.transaction(ETCD_BATCH, value), ("-m 8 -n %d"):format(math.ceil(count / ETCD_BATCH)))
+	local leader = rivals.etcd_leader(rivals.etcd(c, SERVERS))
+	local run = grpc.run(c, leader.port, grpc.transaction(ETCD_BATCH, value),
+		("-m 64 -n %d"):format(math.ceil(count / ETCD_BATCH)))
+	record("rack loss, s", run.answers / run.rate)
 end
 
 local function run_veena(c, build, size, record)

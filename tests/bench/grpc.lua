@@ -38,20 +38,23 @@ local function revision(port)
 	return tonumber(assert(harness.http.request(port, "POST", "/v3/kv/range", { key = "YWFh" })).json.header.revision)
 end
 
--- Repeats a call, and returns the number of responses, their rate and their latencies. `options` are those of h2load.
+-- Repeats a call, and returns the number of responses, their rate, and for puts their latencies. `options` are those of
+-- h2load.
 function grpc.run(c, port, call, options)
 	local body, log = c.dir .. "/grpc-body", c.dir .. "/grpc-latencies"
 	assert(assert(io.open(body, "wb")):write(string.pack(">Bs4", 0, call.message))):close()
-	os.remove(log)
+	local logs_latencies = call == grpc.PUT -- At the rate of reads, that log would take CPU time from etcd.
+	if logs_latencies then
+		os.remove(log)
+		options = ("%s --log-file '%s'"):format(options, log)
+	end
 	local first_revision = revision(port)
-	local pipe = assert(io.popen(("h2load %s -d '%s' --log-file '%s' -H 'content-type: application/grpc' -H 'te: trailers'"
-		.. " http://127.0.0.1:%d/etcdserverpb.KV/%s"):format(options, body, log, port, call.method)))
+	local pipe = assert(io.popen(("h2load %s -d '%s' -H 'content-type: application/grpc' -H 'te: trailers'"
+		.. " http://127.0.0.1:%d/etcdserverpb.KV/%s"):format(options, body, port, call.method)))
 	local text = pipe:read("a")
 	assert(pipe:close(), text)
 
-	local latencies = {}
-	for us in harness.read(log):gmatch("\t200\t(%d+)") do table.insert(latencies, tonumber(us)) end
-	local count = #latencies
+	local count = tonumber(text:match("(%d+) succeeded"))
 	assert(count > 0, text)
 	-- A gRPC error has status 200 too, so check the effect of the calls.
 	if call.method == "Range" then
@@ -59,9 +62,13 @@ function grpc.run(c, port, call, options)
 	else
 		assert(revision(port) - first_revision >= count, "some writes were not stored")
 	end
+	local latencies = {}
+	for us in (logs_latencies and harness.read(log) or ""):gmatch("\t200\t(%d+)") do
+		table.insert(latencies, tonumber(us))
+	end
 	local median = measure.median(latencies) -- This sorts them.
 	local rate = tonumber(text:match("([%d.]+) req/s"))
-	return { answers = count, rate = rate, p50 = median, p99 = latencies[count - count // 100] }
+	return { answers = count, rate = rate, p50 = median, p99 = latencies[#latencies - #latencies // 100] }
 end
 
 -- Returns a side for measure.compare. It keeps as many calls in flight as the other side has connections, and spreads

@@ -1,7 +1,7 @@
 -- tests/bench/peers.lua - veena beside what others use for the same job, in interleaved runs, with goals.
 --
 --   make bench-peers                      all parts, about 20 minutes
---   make bench-peers PART='reads idle'    these alone: writes one reads million failover state idle
+--   make bench-peers PART='reads idle'    these alone: writes one reads million release failover state idle
 --   make bench-peers BRIEF=1              does it run to its end? its figures say nothing
 --   make bench-peers ETCD=PATH            compare with this etcd instead of Debian's
 --
@@ -45,6 +45,14 @@ local function fill_topics(node, count)
 	fill(node.http_port, { method = "POST", target = "/v1/topics", body = CREATE }, count)
 end
 
+-- A topic's name has the time in it, because each turn counts its requests from 0.
+local function creating_side(name, port)
+	return { name = name, ask = function(connections)
+		return measure.load(port, connections, "seconds", measure.seconds, "POST", "/v1/topics",
+			('{"name":"made-%.0f-#","partitions":3}'):format(proc.now_ms()))
+	end }
+end
+
 -- ---- writes ----
 
 measure.part("writes", { flags = ONE_THREAD }, function(c)
@@ -66,13 +74,8 @@ measure.part("writes", { flags = ONE_THREAD }, function(c)
 		{ side("follower", c:follower().http_port, ALTER), side("leader", leader.http_port, ALTER) }, { connections = 64 })
 	goal("writes, 64 connections: rate at a follower against the leader", r.rate, 0.75)
 
-	-- The name has the time in it: each turn counts its requests from 0.
-	local function creates(connections)
-		return measure.load(leader.http_port, connections, "seconds", measure.seconds, "POST", "/v1/topics",
-			('{"name":"made-%.0f-#","partitions":3}'):format(proc.now_ms()))
-	end
 	r = measure.compare("creates of three placed partitions against puts",
-		{ { name = "veena", ask = creates }, theirs }, { connections = 64 })
+		{ creating_side("veena", leader.http_port), theirs }, { connections = 64 })
 	goal("creates of 3 placed partitions: rate against etcd's puts", r.rate, 1.5)
 end)
 
@@ -160,6 +163,33 @@ measure.part("million", { nodes = 2, alone = true, flags = ONE_THREAD }, functio
 	local r = measure.compare("local reads of one topic of a million and of 10,000",
 		{ side("million", many.http_port, get, { names = count }), side("10,000", few.http_port, get) }, { connections = 64 })
 	goal("local GET: rate from a million topics against 10,000", r.rate, 0.75)
+end)
+
+-- ---- the last release ----
+
+measure.part("release", { flags = ONE_THREAD }, function(c)
+	local old = harness.new { flags = ONE_THREAD, dir = c.dir }
+	local _ <close> = setmetatable({}, { __close = function() old:close() end })
+	for _, node in ipairs(old.nodes) do
+		node.program = assert(os.getenv("VEENAD_OLD"), "no previous release; set OLD_TREE")
+	end
+	for _, cluster in ipairs { c, old } do
+		cluster:start()
+		fill_topics(cluster:leader())
+	end
+	local function compare(title, new_side)
+		local sides = { new_side("new", c:leader().http_port), new_side("old", old:leader().http_port) }
+		goal(title .. ": rate against the last release", measure.compare(title, sides, { connections = 64 }).rate, 0.9)
+	end
+	local function asking(question)
+		return function(name, port) return side(name, port, question) end
+	end
+	compare("local reads", asking { method = "GET", target = "/v1/topics/bench-%" })
+	compare("strong reads", asking { method = "GET", target = "/v1/topics/bench-%?consistency=strong" })
+	goal_most("resident memory against the last release",
+		measure.memory_mib(c:leader().pid, "VmRSS") / measure.memory_mib(old:leader().pid, "VmRSS"), 1.1)
+	compare("durable writes", asking(ALTER))
+	compare("creates", creating_side)
 end)
 
 -- ---- failover ----

@@ -95,7 +95,9 @@ static void mount(struct broker *b, const struct broker_disk *disk)
 	if (b->generation < PROTOCOL_3 || b->accepts_loss)
 		return;
 	world_trace("%s gets disk-%u", b->name, disk->store_id);
-	if (!b->own_disk)
+	if (!b->own_disk && disk->store_id == b->disk.store_id)
+		damage_all(b); /* Another copy of its own disk has the same identity, just as an older snapshot does. */
+	else if (!b->own_disk)
 		b->own_disk = clone_disk(&b->disk);
 	copy_disk(&b->disk, disk);
 }

@@ -437,6 +437,15 @@ static void check_end_of_rehold(int p, int leader, const struct entry_effects *e
 		           partition_name(p), fleet.brokers[leader].name);
 }
 
+/* A placement starts an empty partition. Its leader may have an old log, but serves that only once it has reported it,
+ * which takes the followers out of the in-sync set. Until then the records are stranded, and must stay on their disk. */
+static bool is_placed_before_report(int p, int leader)
+{
+	const struct metadata *now = fleet.metadata;
+	const struct assignment_state *was = &now->previous->partitions[p];
+	return now->recovery && !was->held && !assigned_brokers(was) && set_has(find_unreported(w.now_us), leader);
+}
+
 static void check_resumption(int p, const struct entry_effects *e)
 {
 	struct ledger *l = &ledgers[p];
@@ -464,6 +473,10 @@ static void check_resumption(int p, const struct entry_effects *e)
 		           fleet.brokers[leader].name, ledger_count_stored(leader, p), l->acked.end);
 	}
 	adopt_log(p, leader);
+	if (is_placed_before_report(p, leader) && (intact & ~find_holders(p))) {
+		strand(p, &l->acked, 0, l->acked.end);
+		l->acked.end = 0;
+	}
 }
 
 /* Once the hold is lifted, whatever a member stores and no leader has may be deleted. A member that has

@@ -389,7 +389,9 @@ static void on_status(struct broker *b, const struct call *c)
 	for (size_t i = 0; body_item(deletable, i).len; i++) {
 		const struct str item = body_item(deletable, i);
 		world_trace("deletable " STR_FMT, STR_ARG(item));
-		real += body_flag(item, "at_risk") && has_own_record(item);
+		/* The other kinds are at risk only until `adopt` has run. */
+		const bool is_diverged = str_is(body_field(item, "kind"), "diverged");
+		real += body_flag(item, "at_risk") && is_diverged && has_own_record(item);
 	}
 	is_risk_real = real > 0 && real == body_number(c->body, "at_risk");
 }

@@ -135,7 +135,7 @@ describe("a deleted topic", function()
 				records = table.move(datanodes.lines(c, a.owner_id, "live", a), 1, acknowledged(c, a), 1, {})
 			end
 			eventually(15000, step.command, function()
-				return sh:ok((step.command:gsub("^veena", "%0 --yes"):gsub("5f0c2a9d41be7e63", a.topic_id)))
+				return sh:ok((step.command:gsub("veena", "%0 --yes"):gsub("5f0c2a9d41be7e63", a.topic_id)))
 			end)
 			if step.command == "veena recovery hold" then
 				eventually(15000, "the hold lists every log", function()

@@ -389,11 +389,13 @@ static void on_status(struct broker *b, const struct call *c)
 	for (size_t i = 0; body_item(deletable, i).len; i++) {
 		const struct str item = body_item(deletable, i);
 		world_trace("deletable " STR_FMT, STR_ARG(item));
-		/* The other kinds are at risk only until `adopt` has run. */
-		const bool is_diverged = str_is(body_field(item, "kind"), "diverged");
-		real += body_flag(item, "at_risk") && is_diverged && has_own_record(item);
+		real += body_flag(item, "at_risk") && has_own_record(item);
 	}
-	is_risk_real = real > 0 && real == body_number(c->body, "at_risk");
+	/* The list assumes that everything else is adopted first, which is then the status's next step. */
+	const bool must_adopt =
+	    body_number(c->body, "adoptable") > 0 ||
+	    body_number(c->body, "difference_count") > body_number(body_field(c->body, "counts"), "diverged");
+	is_risk_real = !must_adopt && real > 0 && real == body_number(c->body, "at_risk");
 }
 
 static void on_finished(struct broker *b, const struct call *c)

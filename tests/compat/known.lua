@@ -2,6 +2,7 @@
 
 local NEW_KIND = "0.4.0 added this policy kind, and the changelog tells strict clients to expect it"
 local WORKERS = "only once the cluster has workers or their grant, and the changelog tells strict clients to expect it"
+local PATCHES = "only for a request with the new parameter changes=true"
 
 local DIFFERENCES = {
 	["0.1.0"] = {
@@ -36,6 +37,7 @@ local DIFFERENCES = {
 	},
 	["0.2.0"] = {
 		openapi = {
+			["/routes/watch 200%.op gained the value patch$"] = PATCHES,
 			["phase gained the value handover$"] = "only for moves of replicas, for which 0.2.0 showed no progress",
 			["kind%S* gained the value layout$"] = NEW_KIND,
 			["kind%S* gained the value worker$"] = WORKERS,
@@ -54,9 +56,15 @@ local DIFFERENCES = {
 	},
 	["0.3.0"] = {
 		openapi = {
+			["/routes/watch 200%.op gained the value patch$"] = PATCHES,
 			["kind%S* gained the value layout$"] = NEW_KIND,
 			["kind%S* gained the value worker$"] = WORKERS,
 			["action%S* gained the value work$"] = WORKERS,
+		},
+	},
+	["0.4.0"] = {
+		openapi = {
+			["/routes/watch 200%.op gained the value patch$"] = PATCHES,
 		},
 	},
 }

@@ -438,7 +438,7 @@ static void check_end_of_rehold(int p, int leader, const struct entry_effects *e
 }
 
 /* A placement starts an empty partition. Its leader may have an old log, but serves that only once it has reported it,
- * which takes the followers out of the in-sync set. Until then the records are stranded, and must stay on their disk. */
+ * which takes the followers out of the in-sync set. Until then the records are stranded, and must stay on disk. */
 static bool is_placed_before_report(int p, int leader)
 {
 	const struct metadata *now = fleet.metadata;

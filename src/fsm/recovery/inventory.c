@@ -14,6 +14,7 @@
 #define ROW_NATIVE 8u
 #define ROW_WAS_IN_SYNC 16u
 #define ROW_UNREAD 32u
+#define ROW_EXPIRED 64u
 #define EPOCH_MAX (1ull << 52) /* leaves room to count on in clients that parse numbers as doubles */
 
 const char *fsm_inventory_item_fault(const struct inventory_item *item)
@@ -69,6 +70,7 @@ static int decode_value(struct str value, struct inventory_row *out)
 	}
 	out->leader_epoch = get_le64(value.p + 16);
 	out->accounted = flags & ROW_ACCOUNTED;
+	out->is_expired = flags & ROW_EXPIRED;
 	out->origin = (struct report_origin){ .is_native = flags & ROW_NATIVE,
 		                              .was_in_sync = flags & ROW_WAS_IN_SYNC,
 		                              .is_unread = flags & ROW_UNREAD };
@@ -84,7 +86,7 @@ int inventory_put(struct apply *a, const struct inventory_row *row)
 		[24] = (uint8_t)((row->accounted ? ROW_ACCOUNTED : 0) | (row->origin.is_native ? ROW_NATIVE : 0) |
 		                 (row->origin.was_in_sync ? ROW_WAS_IN_SYNC : 0) |
 		                 (row->origin.is_unread ? ROW_UNREAD : 0) | (log->unreplicated ? ROW_UNREPLICATED : 0) |
-		                 (log->epochs.len ? ROW_EPOCHS : 0))
+		                 (log->epochs.len ? ROW_EPOCHS : 0) | (row->is_expired ? ROW_EXPIRED : 0))
 	};
 	put_le64(head, log->end.epoch);
 	put_le64(head + 8, log->end.leo);
@@ -134,10 +136,23 @@ static int check_session(struct store_txn *txn, const struct inventory_row *row)
 	return rc == 0 && !str_eq(extra.session, row->session) ? ERR_NOTFOUND : rc;
 }
 
+/* ERR_NOTFOUND also if the inventory that followed a rehold has left the log out. */
+static int check_still_reported(struct store_txn *txn, const struct fsm_recovery *hold, const struct inventory_row *row)
+{
+	struct risk_basis basis;
+	int rc = check_session(txn, row);
+	if (rc || !row->is_expired)
+		return rc;
+	rc = risk_load(txn, hold, row, &basis);
+	return rc == 0 && !risk_is_outdated(txn, &basis, row->member) ? ERR_NOTFOUND : rc;
+}
+
 int inventory_get(struct store_txn *txn, struct inventory_row *row)
 {
 	const int rc = inventory_get_any(txn, row);
-	return rc ? rc : check_session(txn, row);
+	if (rc)
+		return rc;
+	return row->is_expired ? ERR_NOTFOUND : check_session(txn, row);
 }
 
 int fsm_get_log_end(struct store_txn *txn, struct str topic, struct str topic_id, uint32_t partition,
@@ -159,7 +174,7 @@ int inventory_list(struct store_txn *txn, const struct fsm_recovery *hold, struc
 	buf_clear(out);
 	buf_clear(missing);
 	while ((rc = inventory_next(txn, &it, &row)) == 0) {
-		rc = check_session(txn, &row);
+		rc = check_still_reported(txn, hold, &row);
 		if (rc == 0)
 			buf_put(out, &row, sizeof(row));
 		else if (rc != ERR_NOTFOUND)
@@ -302,7 +317,7 @@ static bool is_late(struct store_txn *txn, const struct incoming_report *in, con
 		return false;
 	const bool is_older = fsm_log_end_cmp(row->log.end, in->old->log.end) < 0;
 	if (risk_is_outdated(txn, basis, row->member))
-		return is_older && in->command->index < basis->reheld;
+		return in->command->index ? in->command->index < basis->reheld : is_older;
 	if (in->is.assigned || basis->reheld)
 		return !in->is.electing;
 	return is_older && fsm_topic_was_replaced(txn, row->topic, row->topic_id);

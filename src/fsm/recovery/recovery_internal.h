@@ -133,7 +133,8 @@ struct inventory_row {
 	struct fsm_log log;
 	uint64_t leader_epoch;
 	struct report_origin origin;
-	bool accounted; /* The verdict of a legacy hold. Outside a hold: the assignment names the member. */
+	bool is_expired; /* The report precedes a rehold. It keeps its log at risk, but no partition resumes from it. */
+	bool accounted;  /* The verdict of a legacy hold. Outside a hold: the assignment names the member. */
 };
 
 struct relevance {
@@ -160,8 +161,8 @@ struct row_iter {
 MUST_CHECK int inventory_next(struct store_txn *txn, struct row_iter *it, struct inventory_row *out);
 
 /* The rows of a topic name that current sessions reported, ordered by id, partition and member. `*out` is an array of
- * struct inventory_row whose strings are borrowed from the transaction. `*missing` gets the logs at risk
- * that only an earlier session of their member reported. */
+ * struct inventory_row whose strings are borrowed from the transaction. `*missing` gets the logs at risk that
+ * their member has not reported again after a restart or a rehold. */
 MUST_CHECK int inventory_list(struct store_txn *txn, const struct fsm_recovery *hold, struct str topic, struct buf *out,
                               struct buf *missing);
 /* The rows of one partition, of any session, copied into the arena. */
@@ -171,7 +172,7 @@ MUST_CHECK int inventory_load_partition(struct apply *a, struct str topic, struc
 MUST_CHECK int inventory_find_at_risk(struct store_txn *txn, const struct fsm_recovery *hold, struct str topic,
                                       struct str member);
 MUST_CHECK int inventory_put(struct apply *a, const struct inventory_row *row);
-/* Fills in the row that `row` names. ERR_NOTFOUND: the member's current session has not reported it. */
+/* Fills in the row that `row` names. ERR_NOTFOUND: it has expired, or the current session has not reported it. */
 MUST_CHECK int inventory_get(struct store_txn *txn, struct inventory_row *row);
 MUST_CHECK int inventory_get_any(struct store_txn *txn, struct inventory_row *row); /* of any session */
 /* Returns the highest reported epoch of a partition that resumes. Format 2 also accounts for every older log. */

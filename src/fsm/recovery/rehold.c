@@ -48,8 +48,9 @@ static int ask_for_report(struct apply *a, struct str member)
 	return rc ? rc : recovery_put_mark(a, MARK_AGAIN, member, index);
 }
 
-/* A log that was not at risk may have been deleted, and the next inventory would then not replace its report. So the
- * member gets the report of an empty log. */
+/* A log may have been deleted since its report, and the next inventory would then not replace that report. This holds
+ * even for a log at risk, which may have been a prefix until the resumed log changed. Its report is therefore marked as
+ * expired. Any other member gets the report of an empty log. */
 static int expire_report(struct apply *a, const struct fsm_recovery *hold, const struct cmd_recovery_rehold *c,
                          struct str member)
 {
@@ -62,8 +63,11 @@ static int expire_report(struct apply *a, const struct fsm_recovery *hold, const
 		return rc;
 	blank.session = sender.session;
 	rc = inventory_get_any(a->txn, &old);
-	if (rc == ERR_NOTFOUND || (rc == 0 && !inventory_is_at_risk(a->txn, hold, &old)))
-		rc = inventory_put(a, &blank);
+	if (rc && rc != ERR_NOTFOUND)
+		return rc;
+	const bool is_at_risk = rc == 0 && inventory_is_at_risk(a->txn, hold, &old);
+	old.is_expired = true;
+	rc = inventory_put(a, is_at_risk ? &old : &blank);
 	return rc ? rc : ask_for_report(a, member);
 }
 

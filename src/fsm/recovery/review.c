@@ -46,8 +46,9 @@ static int apply_rule(struct apply *a, const struct review *r, struct place *p, 
 		return 0;
 	struct restore_report *reports = arena_alloc(a->arena, r->count * sizeof(*reports));
 	for (size_t i = 0; i < r->count; i++) {
-		reports[i] = risk_report_of(a->txn, &r->basis, &r->rows[i]);
-		if (str_eq(r->rows[i].member, p->owner) && str_eq(r->rows[i].session, r->owner_session))
+		const struct inventory_row *row = &r->rows[i];
+		reports[i] = risk_report_of(a->txn, &r->basis, row);
+		if (str_eq(row->member, p->owner) && str_eq(row->session, r->owner_session) && !row->is_expired)
 			leader = &reports[i];
 	}
 	restore_review(p, &r->basis.facts, reports, r->count, leader, &result);

@@ -103,6 +103,37 @@ static void test_an_inventory_from_before_the_rehold_does_not_count(void **state
 	expect(r, "adopting");
 }
 
+static void test_a_log_that_is_not_reported_again_is_not_adopted(void **state)
+{
+	struct rig *r = *state;
+	report_late(r, BROKER_PROTOCOL_3);
+	resolve_with(r, (struct reconcile_options){ 0 }, "diverged");
+	expect(r, "adopting");
+	complete_at(r, "b2", r->index);
+	report_log(r, "b2", 5, 2, 9); /* Its first inventory arrives once more. */
+	send_inventory(r, "b1", 1, 5);
+	resolve(r, NULL);
+	assert_string_equal(assignment(r, "t", 0), "b1:");
+	assert_true(is_protected(r, "b2"));
+	expect_no_rehold(r);
+}
+
+static void test_a_delayed_inventory_does_not_bring_a_log_back(void **state)
+{
+	struct rig *r = *state;
+	report_late(r, BROKER_PROTOCOL_3);
+	const struct log_epoch epochs[] = { { .epoch = 1 }, { 2, .start = 5 } };
+	const struct inventory_item item = { S("t"), S(ID), 0, 2, 9, .epochs = { epochs, 2 } };
+	const struct cmd_inventory delayed = { S("b2"), .partitions = { &item, 1 }, .complete = true,
+		                               .index = r->index };
+	resolve_with(r, (struct reconcile_options){ 0 }, "diverged");
+	assert_int_equal(rig_do(r, CMD_INVENTORY_3, &delayed), 0);
+	complete_at(r, "b2", r->index);
+	send_inventory(r, "b1", 1, 5);
+	resolve(r, NULL);
+	assert_string_equal(assignment(r, "t", 0), "b1:");
+}
+
 static void test_a_silent_leader_keeps_its_lease_and_its_log(void **state)
 {
 	struct rig *r = *state;
@@ -146,6 +177,8 @@ int main(void)
 		MIGRATED_CASE(test_a_late_log_with_every_record_is_adopted),
 		MIGRATED_CASE(test_records_written_since_the_restore_need_a_choice),
 		MIGRATED_CASE(test_an_inventory_from_before_the_rehold_does_not_count),
+		MIGRATED_CASE(test_a_log_that_is_not_reported_again_is_not_adopted),
+		MIGRATED_CASE(test_a_delayed_inventory_does_not_bring_a_log_back),
 		MIGRATED_CASE(test_a_silent_leader_keeps_its_lease_and_its_log),
 		MIGRATED_CASE(test_a_rehold_of_another_version_is_refused),
 		MIGRATED_CASE(test_older_brokers_are_not_held_again),

@@ -412,6 +412,18 @@ static bool is_unstamped_fork(int p, int leader, broker_set holders)
 	       log->records[common].epoch == 0;
 }
 
+/* A broker without protocol_3 may have extended an unreplicated log under an old epoch, so that log wins if it is the
+ * longer one (fsm/protocol/best_log.h). This permits no loss: the records of the other logs become stranded. */
+static bool wins_by_length(int p, int leader, broker_set rivals)
+{
+	if (fleet.metadata->partitions[p].replicas || fleet.brokers[leader].generation >= PROTOCOL_3)
+		return false;
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has(rivals, i) && log_of(i, p)->end >= log_of(leader, p)->end)
+			return false;
+	return true;
+}
+
 static void note_rehold(const struct assignment_state *was, int p, const struct entry_effects *e)
 {
 	const struct assignment_state *a = &fleet.metadata->partitions[p];
@@ -468,7 +480,8 @@ static void check_resumption(int p, const struct entry_effects *e)
 	} else if (is_unstamped_fork(p, leader, holders)) {
 		accept_loss(p, intact, "the logs forked in records that an older broker did not stamp");
 	} else if (!set_has(holders, leader) && (holders & awaited & ~l->damaged) && !l->incomparable &&
-	           !may_prefer_abandoned_log(l) && l->stranded.end == 0) {
+	           !may_prefer_abandoned_log(l) && l->stranded.end == 0 &&
+	           !wins_by_length(p, leader, holders & awaited & ~l->damaged)) {
 		world_fail("lost record: %s resumes on %s, which has %u of %u acknowledged records", partition_name(p),
 		           fleet.brokers[leader].name, ledger_count_stored(leader, p), l->acked.end);
 	}

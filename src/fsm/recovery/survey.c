@@ -112,9 +112,22 @@ void survey_plan_resume(struct partition_survey *s)
 	d->restored_leader = s->facts.held.leader;
 }
 
+/* A rehold stops the partition until its brokers have reported, so it must not wait for one that is down. */
+static bool can_report_again(struct store_txn *txn, struct str member)
+{
+	struct fsm_broker b;
+	return rehold_is_supported(txn, member) && fsm_get_broker(txn, member, &b) == 0 &&
+	       b.status == FSM_BROKER_ACTIVE;
+}
+
 static bool awaits_reports(const struct partition_survey *s)
 {
+	const struct difference *d = &s->difference;
 	const struct str late = s->facts.held.late_member;
+	/* A second late broker may have a complete replica. It gets no place while its report is outdated. */
+	for (size_t i = s->current_logs; i < d->log_count; i++)
+		if (can_report_again(s->txn, d->logs[i].member))
+			return true;
 	for (size_t i = 0; i < s->facts.member_count; i++)
 		if (!s->facts.members[i].has_reported)
 			return true;
@@ -137,14 +150,6 @@ enum difference_kind survey_classify_held(const struct partition_survey *s)
 }
 
 /* ---- A partition in service ---- */
-
-/* A rehold stops the partition until its brokers have reported, so it must not wait for one that is down. */
-static bool can_report_again(struct store_txn *txn, struct str member)
-{
-	struct fsm_broker b;
-	return rehold_is_supported(txn, member) && fsm_get_broker(txn, member, &b) == 0 &&
-	       b.status == FSM_BROKER_ACTIVE;
-}
 
 /* Returns a member that a rehold for this log needs and that cannot report, or an empty string. */
 static struct str find_blocker(const struct partition_survey *s, const struct reported_log *log)

@@ -134,6 +134,47 @@ static void test_a_delayed_inventory_does_not_bring_a_log_back(void **state)
 	assert_string_equal(assignment(r, "t", 0), "b1:");
 }
 
+/* The partition resumes on b1 and b2, and is held again for b3 and b4. Only b4 has yet to report again. */
+static void hold_again_for_two(struct rig *r)
+{
+	create(r, 2);
+	restore(r);
+	for (size_t i = 0; i < BROKERS; i++)
+		register_broker(r, brokers[i], BROKER_PROTOCOL_3);
+	send_inventory(r, "b1", 1, 5);
+	send_inventory(r, "b2", 1, 5);
+	resolve(r, NULL);
+	send_inventory(r, "b3", 2, 9);
+	send_inventory(r, "b4", 2, 9);
+	resolve_with(r, (struct reconcile_options){ 0 }, "diverged");
+	send_inventory(r, "b1", 1, 5);
+	send_inventory(r, "b2", 1, 5);
+	send_inventory(r, "b3", 2, 9);
+	expect(r, "adopting");
+}
+
+static void test_a_second_late_broker_keeps_its_replica(void **state)
+{
+	struct rig *r = *state;
+	hold_again_for_two(r);
+	send_inventory(r, "b4", 2, 9);
+	resolve(r, "agrees");
+	assert_string_equal(assignment(r, "t", 0), "b3: b3* b4*");
+}
+
+static void test_a_second_late_broker_that_fails_is_not_awaited(void **state)
+{
+	struct rig *r = *state;
+	struct fsm_broker b4;
+	hold_again_for_two(r);
+	assert_int_equal(fsm_get_broker(rig_read(r), S("b4"), &b4), 0);
+	const struct cmd_broker_timeout timeout = { S("b4"), b4.lease.from, b4.longer.from, b4.lease.from };
+	assert_int_equal(rig_do(r, CMD_BROKER_TIMEOUT, &timeout), 0);
+	resolve(r, "agrees");
+	assert_string_equal(assignment(r, "t", 0), "b3: b3* b1");
+	assert_true(is_protected(r, "b4"));
+}
+
 static void test_a_silent_leader_keeps_its_lease_and_its_log(void **state)
 {
 	struct rig *r = *state;
@@ -179,6 +220,8 @@ int main(void)
 		MIGRATED_CASE(test_an_inventory_from_before_the_rehold_does_not_count),
 		MIGRATED_CASE(test_a_log_that_is_not_reported_again_is_not_adopted),
 		MIGRATED_CASE(test_a_delayed_inventory_does_not_bring_a_log_back),
+		MIGRATED_CASE(test_a_second_late_broker_keeps_its_replica),
+		MIGRATED_CASE(test_a_second_late_broker_that_fails_is_not_awaited),
 		MIGRATED_CASE(test_a_silent_leader_keeps_its_lease_and_its_log),
 		MIGRATED_CASE(test_a_rehold_of_another_version_is_refused),
 		MIGRATED_CASE(test_older_brokers_are_not_held_again),

@@ -3817,6 +3817,7 @@ components:
         kind: { type: string }
         leader: { type: string }
         logs: { type: array, items: { $ref: "#/components/schemas/reported_log" } }
+        missing: { type: boolean }
         partition: { type: integer, format: int64, minimum: 0 }
         restored_leader: { type: string }
         topic: { type: string }

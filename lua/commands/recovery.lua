@@ -38,7 +38,8 @@ local function show_differences(report)
   show_table({ "WAS", "LEADER", "LOGS (EPOCH:END)" }, report.differences, report.difference_count, function(d)
     local logs = {}
     for i, log in ipairs(d.logs) do
-      logs[i] = ("%s %d:%d%s"):format(log.member, log.epoch, log.leo, log.at_risk and " at risk" or "")
+      logs[i] = ("%s %d:%d%s%s")
+        :format(log.member, log.epoch, log.leo, log.at_risk and " at risk" or "", d.missing and " (missing)" or "")
     end
     return d.restored_leader or "", d.leader or "", table.concat(logs, ", ")
   end)
@@ -90,11 +91,25 @@ local function describe_choice(report)
   end
 end
 
+-- Returns a note on the first log that cannot be saved because its broker no longer has it, or an empty string.
+---@param report table
+---@return string
+local function describe_missing(report)
+  for _, d in ipairs(report.differences) do
+    if d.missing then
+      return ("%s no longer reports its log of %s/%d, so put it back and restart that broker if you can; otherwise ")
+        :format(d.logs[1].member, d.topic, d.partition)
+    end
+  end
+  return ""
+end
+
 local function last_step(report)
   if report.at_risk == 0 then
     return "run `veena recovery finish`"
   end
-  local step = "save the logs at risk, then give them up with `veena recovery finish --accept-data-loss`"
+  local step = describe_missing(report)
+    .. "save the logs at risk, then give them up with `veena recovery finish --accept-data-loss`"
   local choice = describe_choice(report)
   if choice then
     return ("%s; or serve one instead, as with %s"):format(step, choice)

@@ -72,7 +72,7 @@ return {
 		held_again?:uint]],
 	witness = "member user? seen_index?:uint log_index?:uint",
 	difference = "kind topic topic_id partition:uint restored_leader? leader? can_choose?:bool absent_member? "
-		.. "logs:reported_log[]",
+		.. "missing?:bool logs:reported_log[]",
 	reported_log = "member epoch:uint leo:uint at_risk:bool at_risk_from?:uint",
 	deletable_log = "kind topic topic_id partition:uint +reported_log",
 	recovery_terms = "recovery?:recovery_notice rolled_back?:bool",

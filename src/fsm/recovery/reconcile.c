@@ -213,11 +213,24 @@ static int visit_missing(struct walk *w)
 	for (size_t i = 0; i < w->missing.len / sizeof(*rows); i++) {
 		const struct inventory_row *row = &rows[i];
 		struct reported_log log = { .member = row->member, .log = row->log, .at_risk = true };
-		const struct difference d = { DIFFERENCE_DIVERGED, row->topic,   row->topic_id,
-			                      row->partition,      .logs = &log, .log_count = 1 };
+		const struct difference d = {
+			.kind = DIFFERENCE_DIVERGED,
+			.topic = row->topic,
+			.topic_id = row->topic_id,
+			.partition = row->partition,
+			.logs = &log,
+			.log_count = 1,
+			.is_missing = true,
+		};
+		struct risk_basis basis;
 		if (fsm_topic_was_deleted(w->txn, row->topic, row->topic_id) ||
 		    (w->o->partition.set && w->o->partition.value != row->partition))
 			continue;
+		const int rc = risk_load(w->txn, &w->hold, row, &basis);
+		if (rc)
+			return rc;
+		const struct restore_report report = risk_report_of(w->txn, &basis, row);
+		log.shared_end = restore_shared_end(&basis.facts, &report);
 		if (!w->o->visit(w->o->arg, &d))
 			return STOPPED;
 	}

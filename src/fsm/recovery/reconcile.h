@@ -55,6 +55,7 @@ struct difference {
 	const struct cmd_recovery_resume *resume;
 	const struct cmd_recovery_rehold *rehold;
 	bool is_held_again;
+	bool is_missing; /* `logs` has one log, which is at risk and which its member no longer reports. */
 	bool can_choose; /* An operator can have the partition resume from a log at risk, by naming its member. */
 	struct str absent_member; /* A rehold would be possible, but this broker is not running. */
 };

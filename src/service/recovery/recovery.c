@@ -110,6 +110,8 @@ static void put_difference(struct json_writer *w, const struct difference *d)
 		json_field_str(w, "leader", d->resume->replicas.items[0]);
 	if (d->rehold)
 		json_field_str(w, "leader", d->rehold->member);
+	if (d->is_missing)
+		json_field_bool(w, "missing", true);
 	if (d->can_choose)
 		json_field_bool(w, "can_choose", true);
 	if (d->absent_member.len && !d->rehold)

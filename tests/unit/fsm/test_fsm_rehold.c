@@ -175,6 +175,31 @@ static void test_a_second_late_broker_that_fails_is_not_awaited(void **state)
 	assert_true(is_protected(r, "b4"));
 }
 
+static bool count_missing(void *arg, const struct difference *d)
+{
+	int *count = arg;
+	if (d->is_missing) {
+		assert_true(str_eq(d->logs[0].member, S("b2")));
+		assert_int_equal(d->logs[0].shared_end, 5);
+		(*count)++;
+	}
+	return true;
+}
+
+static void test_a_missing_log_shows_which_records_are_at_risk(void **state)
+{
+	struct rig *r = *state;
+	int count = 0;
+	const struct reconcile_options options = { .visit = count_missing, .arg = &count };
+	report_late(r, BROKER_PROTOCOL_3);
+	resolve_with(r, (struct reconcile_options){ 0 }, "diverged");
+	complete_at(r, "b2", r->index);
+	send_inventory(r, "b1", 1, 5);
+	resolve(r, NULL);
+	assert_int_equal(fsm_reconcile(rig_read(r), &options), 0);
+	assert_int_equal(count, 1);
+}
+
 static void test_a_silent_leader_keeps_its_lease_and_its_log(void **state)
 {
 	struct rig *r = *state;
@@ -222,6 +247,7 @@ int main(void)
 		MIGRATED_CASE(test_a_delayed_inventory_does_not_bring_a_log_back),
 		MIGRATED_CASE(test_a_second_late_broker_keeps_its_replica),
 		MIGRATED_CASE(test_a_second_late_broker_that_fails_is_not_awaited),
+		MIGRATED_CASE(test_a_missing_log_shows_which_records_are_at_risk),
 		MIGRATED_CASE(test_a_silent_leader_keeps_its_lease_and_its_log),
 		MIGRATED_CASE(test_a_rehold_of_another_version_is_refused),
 		MIGRATED_CASE(test_older_brokers_are_not_held_again),

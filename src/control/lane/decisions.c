@@ -1,4 +1,4 @@
-#include "control/lane/decisions.h"
+#include "control/lane/decisions_internal.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -9,7 +9,6 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "fsm/changes/changes.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "service/service.h"
@@ -21,48 +20,6 @@
 #define VIEWS_PER_S 10               /* and from then on, at most */
 #define VIEW_TOKEN_BYTES 65536       /* a large one counts as several */
 #define LIST_STEP_BYTES (128u << 10) /* of JSON, plus one decision */
-
-enum outcome { PENDING, APPLIED, REFUSED, DROPPED };
-
-/* Small, since there are tens of thousands. Texts are given by where they begin in the decision's memory. */
-struct kept_intent {
-	uint32_t topic, member, from, reason;
-	uint32_t replicas, replica_count; /* where the list of their places begins */
-	int64_t partition;
-	uint8_t verb, outcome;
-	bool by_core;     /* refused before anything was proposed */
-	const char *code; /* static */
-	raft_index index;
-};
-
-struct decision {
-	uint64_t number; /* 0 = the place is free */
-	uint64_t at_ms;
-	raft_index index;
-	raft_term term;
-	uint64_t version; /* of a pushed policy; else 0 */
-	const char *trigger;
-	struct kept_intent *items;    /* they begin the memory of all texts */
-	void *saw;                    /* JSON, compressed; NULL: not kept */
-	uint32_t saw_bytes, bytes;    /* of these two */
-	uint32_t topic, reason, logs; /* as those of an intent */
-	uint32_t leader;
-	uint32_t count, left_out;
-	uint32_t duration_us, repeated;
-	uint8_t kind, source;
-};
-
-struct decisions {
-	pthread_mutex_t lock;
-	struct decision ring[DECISIONS_MAX]; /* number n at n % DECISIONS_MAX */
-	uint64_t oldest, next;               /* numbers */
-	size_t bytes;
-	uint64_t oldest_saw; /* those before it have nothing of what they saw */
-	size_t saw_bytes, saw_max;
-	uint64_t newest[POLICY_KIND_COUNT]; /* the newest of each kind, which a repetition updates */
-	double tokens;                      /* views that may be written now */
-	uint64_t refilled_ms;
-};
 
 struct decisions *decisions_new(size_t saw_bytes)
 {
@@ -99,12 +56,6 @@ void decisions_free(struct decisions *d)
 		drop_oldest(d);
 	pthread_mutex_destroy(&d->lock);
 	mem_free(d);
-}
-
-static struct decision *find(struct decisions *d, uint64_t number)
-{
-	struct decision *x = &d->ring[number % DECISIONS_MAX];
-	return number && x->number == number ? x : NULL;
 }
 
 /* ---- making one ---- */
@@ -149,11 +100,6 @@ static uint32_t pack(struct packing *p, struct str text)
 	p->at += (uint32_t)s.len + 1;
 	p->last[p->turn++ % ARRAY_LEN(p->last)] = (struct str){ p->memory + at, s.len };
 	return at;
-}
-
-static struct str text_at(const struct decision *x, uint32_t at)
-{
-	return str_of((const char *)x->items + at);
 }
 
 /* One block: the intents, the lists of copies, the texts. */
@@ -297,7 +243,7 @@ static bool has_same_refusals(const struct decision *last, const struct decision
 /* A decision that changes nothing, for the same reason as the last one of its kind, only updates that one. */
 static bool repeats(struct decisions *d, const struct decision_draft *f)
 {
-	struct decision *last = find(d, d->newest[f->kind]);
+	struct decision *last = decision_at(d, d->newest[f->kind]);
 	if (!last || last->count != f->count)
 		return false;
 	const bool is_same =
@@ -315,7 +261,7 @@ static bool repeats(struct decisions *d, const struct decision_draft *f)
 static void keep_saw(struct decisions *d, struct decision *x)
 {
 	while (d->saw_bytes + x->saw_bytes > d->saw_max && d->oldest_saw < d->next) {
-		struct decision *old = find(d, d->oldest_saw++);
+		struct decision *old = decision_at(d, d->oldest_saw++);
 		if (old)
 			drop_saw(d, old);
 	}
@@ -360,7 +306,7 @@ void decisions_settle(struct decisions *d, uint64_t number, size_t first, size_t
                       const char *code, raft_index index)
 {
 	pthread_mutex_lock(&d->lock);
-	struct decision *x = find(d, number);
+	struct decision *x = decision_at(d, number);
 	size_t proposed = 0;
 	for (size_t i = 0; x && i < x->count; i++) {
 		struct kept_intent *in = &x->items[i];
@@ -382,7 +328,7 @@ void decisions_begin_term(struct decisions *d, raft_term term)
 {
 	pthread_mutex_lock(&d->lock);
 	for (uint64_t number = d->oldest; number < d->next; number++) {
-		struct decision *x = find(d, number);
+		struct decision *x = decision_at(d, number);
 		for (size_t i = 0; x->term < term && i < x->count; i++) {
 			if (!x->items[i].by_core && x->items[i].outcome == PENDING)
 				x->items[i].outcome = DROPPED;
@@ -530,7 +476,7 @@ static uint64_t find_list_start(struct decisions *d, const struct svc_decision_q
 	uint64_t start = d->next;
 	size_t found = 0;
 	for (uint64_t n = d->next; n > d->oldest && found < q->limit;) {
-		if (fits(find(d, --n), q)) {
+		if (fits(decision_at(d, --n), q)) {
 			start = n;
 			found++;
 		}
@@ -545,7 +491,7 @@ void decisions_list(struct decisions *d, const struct svc_decision_query *q, str
 	pthread_mutex_lock(&d->lock);
 	uint64_t n = cursor->position ? cursor->position : find_list_start(d, q);
 	for (; n < d->next && cursor->listed < q->limit && out->len < step_end; n++) {
-		const struct decision *x = find(d, n); /* It may have expired since the last step. */
+		const struct decision *x = decision_at(d, n); /* It may have expired since the last step. */
 		if (!x || !fits(x, q))
 			continue;
 		if (cursor->listed++ > 0)
@@ -564,104 +510,10 @@ bool decisions_get(struct decisions *d, struct str id, struct json_writer *w)
 	    !u64_parse((struct str){ dash + 1, id.len - (size_t)(dash + 1 - id.p) }, &number))
 		return false;
 	pthread_mutex_lock(&d->lock);
-	const struct decision *x = find(d, number);
+	const struct decision *x = decision_at(d, number);
 	const bool there = x && x->term == term;
 	if (there)
 		put_decision(w, x, true, 0);
 	pthread_mutex_unlock(&d->lock);
 	return there;
-}
-
-/* ---- the decisions about one topic ---- */
-
-/* It holds numbers and not pointers, because a decision can expire between two lookups. */
-struct intent_ref {
-	uint64_t decision;
-	uint32_t item;
-	const struct intent_ref *older;
-};
-
-struct decision_index {
-	uint64_t general; /* the newest decision that is about the topic, or about the cluster and without intents */
-	const struct intent_ref *by_partition[]; /* the newest first */
-};
-
-static void index_intents(struct decision_index *index, const struct svc_decision_search *search,
-                          const struct decision *x)
-{
-	for (uint32_t i = x->count; i-- > 0;) {
-		const struct kept_intent *in = &x->items[i];
-		if (in->partition < 0 || in->partition >= search->partition_count ||
-		    !str_eq(text_at(x, in->topic), search->topic))
-			continue;
-		struct intent_ref *ref = arena_alloc(search->arena, sizeof(*ref));
-		*ref = (struct intent_ref){ x->number, i, index->by_partition[in->partition] };
-		index->by_partition[in->partition] = ref;
-	}
-}
-
-static struct decision_index *build_index(struct decisions *d, enum policy_kind kind,
-                                          const struct svc_decision_search *search)
-{
-	struct decision_index *index =
-	    arena_zalloc(search->arena, sizeof(*index) + search->partition_count * sizeof(struct intent_ref *));
-	for (uint64_t n = d->oldest; n < d->next; n++) {
-		const struct decision *x = find(d, n);
-		if (x->kind != kind)
-			continue;
-		const struct str about = text_at(x, x->topic);
-		if (about.len > 0 ? str_eq(about, search->topic) : x->count == 0)
-			index->general = n;
-		index_intents(index, search, x);
-	}
-	return index;
-}
-
-/* Readers can see a change a moment before its proposer learns the outcome. */
-static bool made_change(const struct decision *x, const struct kept_intent *in, raft_index index)
-{
-	return in->outcome == PENDING ? x->index < index : in->outcome == APPLIED && in->index == index;
-}
-
-/* Returns NULL if the intent that made the change of this index is not kept. */
-static const struct intent_ref *find_change(struct decisions *d, const struct intent_ref *newest, raft_index index)
-{
-	for (const struct intent_ref *ref = newest; ref; ref = ref->older) {
-		const struct decision *x = find(d, ref->decision);
-		if (x && made_change(x, &x->items[ref->item], index))
-			return ref;
-	}
-	return NULL;
-}
-
-/* `in` is NULL if the decision has no intent for the partition. */
-static void fill_word(struct svc_last_word *out, const struct decision *x, const struct kept_intent *in)
-{
-	const struct str own = text_at(x, in ? in->reason : x->reason);
-	const struct str reason = own.len ? own : text_at(x, x->reason);
-	snprintf(out->id, sizeof(out->id), "%" PRIu64 "-%" PRIu64, x->term, x->number);
-	snprintf(out->reason, sizeof(out->reason), STR_FMT, STR_ARG(reason));
-	out->code = in ? in->code : NULL;
-	out->is_intent = in != NULL;
-	out->at_ms = x->at_ms;
-	out->index = x->index;
-	out->leader_hash = fsm_hash(text_at(x, x->leader));
-}
-
-bool decisions_find_latest(struct decisions *d, enum policy_kind kind, struct svc_decision_search *search,
-                           uint32_t partition, raft_index applied, struct svc_last_word *out)
-{
-	assert(partition < search->partition_count);
-	pthread_mutex_lock(&d->lock);
-	if (!search->indexes[kind])
-		search->indexes[kind] = build_index(d, kind, search);
-	const struct intent_ref *newest = search->indexes[kind]->by_partition[partition];
-	const struct intent_ref *ref = applied ? find_change(d, newest, applied) : newest;
-	const uint64_t general = applied ? 0 : search->indexes[kind]->general;
-	const bool is_intent = ref && ref->decision >= general;
-	const struct decision *x = find(d, is_intent ? ref->decision : general);
-	if (x)
-		fill_word(out, x, is_intent ? &x->items[ref->item] : NULL);
-	pthread_mutex_unlock(&d->lock);
-	return x != NULL;
 }

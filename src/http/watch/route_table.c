@@ -3,104 +3,96 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* Each route begins with this text. It cannot occur inside a JSON string, where quotes are escaped. */
-#define ROUTE_START "{\"partition\":"
-#define TABLE_END "]}"
+#include "base/mem.h"
 
 struct route_row {
-	struct str json; /* a part of the table's */
+	char *json; /* NULL until it is set */
+	size_t len;
 	uint64_t revision;
+	raft_index marked_index;
 };
-
-static struct route_row *rows_of(const struct route_table *t)
-{
-	return (struct route_row *)(void *)t->rows.data;
-}
-
-static size_t count_rows(const struct route_table *t)
-{
-	return t->rows.len / sizeof(struct route_row);
-}
-
-/* The text before the first route, which has the topic's name and id. */
-static struct str head_of(const struct route_table *t)
-{
-	const char *json = (const char *)t->json.data;
-
-	return (struct str){ json, count_rows(t) ? (size_t)(rows_of(t)->json.p - json) : t->json.len };
-}
-
-static void split_rows(struct route_table *t)
-{
-	const char *json = buf_cstr(&t->json);
-
-	for (const char *route = strstr(json, ROUTE_START); route;) {
-		const char *next = strstr(route + 1, ROUTE_START);
-		const char *end = next ? next - strlen(",") : json + t->json.len - strlen(TABLE_END);
-		const struct route_row row = { { route, (size_t)(end - route) }, t->revision };
-
-		buf_put(&t->rows, &row, sizeof(row));
-		route = next;
-	}
-}
 
 void route_table_fini(struct route_table *t)
 {
-	buf_fini(&t->json);
-	buf_fini(&t->rows);
+	for (uint32_t p = 0; p < t->count; p++)
+		mem_free(t->rows[p].json);
+	mem_free(t->rows);
+	buf_fini(&t->head);
 }
 
-void route_table_update(struct route_table *t, raft_index index, struct str json)
+void route_table_mark(struct route_table *t, uint64_t partition, raft_index index)
 {
-	t->index = index;
-	if (t->revision > 0 && str_eq(json, (struct str){ (const char *)t->json.data, t->json.len }))
-		return;
-	struct route_table next = { .index = index, .revision = t->revision + 1, .whole_revision = t->revision + 1 };
+	raft_index *marked = partition < t->count ? &t->rows[partition].marked_index : &t->marked_index;
 
-	buf_put(&next.json, json.p, json.len);
-	split_rows(&next);
-	if (t->revision > 0 && count_rows(&next) == count_rows(t) && str_eq(head_of(&next), head_of(t))) {
-		next.whole_revision = t->whole_revision;
-		for (size_t p = 0; p < count_rows(t); p++) {
-			if (str_eq(rows_of(&next)[p].json, rows_of(t)[p].json))
-				rows_of(&next)[p].revision = rows_of(t)[p].revision;
-		}
-	}
+	if (index > *marked)
+		*marked = index;
+}
+
+void route_table_set_topic(struct route_table *t, struct str head, uint32_t count)
+{
+	if (t->revision > 0 && count == t->count && str_eq(head, str_of(buf_cstr(&t->head))))
+		return;
+	for (uint32_t p = 0; p < t->count; p++) /* A mark can be ahead of the state that is being read. */
+		route_table_mark(t, ROUTE_TABLE_ALL, t->rows[p].marked_index);
 	route_table_fini(t);
-	*t = next;
+	buf_put(&t->head, head.p, head.len);
+	t->rows = mem_zalloc((count + 1) * sizeof(*t->rows));
+	t->count = count;
+	t->whole_revision = ++t->revision;
+}
+
+bool route_table_is_stale(const struct route_table *t, uint32_t partition)
+{
+	const struct route_row *row = &t->rows[partition];
+
+	return !row->json || row->marked_index > t->index || t->marked_index > t->index;
+}
+
+void route_table_set_route(struct route_table *t, uint32_t partition, struct str json)
+{
+	struct route_row *row = &t->rows[partition];
+
+	if (str_eq(json, (struct str){ row->json, row->len }))
+		return;
+	mem_free(row->json);
+	row->json = mem_strndup(json.p, json.len);
+	row->len = json.len;
+	row->revision = ++t->revision;
 }
 
 bool route_table_mentions(const struct route_table *t, struct str member)
 {
-	return t->json.len > 0 && memmem(t->json.data, t->json.len, member.p, member.len) != NULL;
+	for (uint32_t p = 0; p < t->count; p++) {
+		if (t->rows[p].json && memmem(t->rows[p].json, t->rows[p].len, member.p, member.len))
+			return true;
+	}
+	return false;
 }
 
-static void write_changed_routes(const struct route_table *t, uint64_t revision, struct buf *out)
+static void write_routes_after(const struct route_table *t, uint64_t revision, struct buf *out)
 {
-	const char *separator = "";
+	bool is_first = true;
 
-	buf_put(out, t->json.data, head_of(t).len);
-	for (size_t p = 0; p < count_rows(t); p++) {
-		const struct route_row *row = &rows_of(t)[p];
-
-		if (row->revision <= revision)
+	buf_put(out, t->head.data, t->head.len);
+	for (uint32_t p = 0; p < t->count; p++) {
+		if (t->rows[p].revision <= revision)
 			continue;
-		buf_puts(out, separator);
-		buf_put(out, row->json.p, row->json.len);
-		separator = ",";
+		if (!is_first)
+			buf_putc(out, ',');
+		buf_put(out, t->rows[p].json, t->rows[p].len);
+		is_first = false;
 	}
-	buf_puts(out, TABLE_END);
+	buf_puts(out, "]}");
 }
 
 void route_table_write_line(const struct route_table *t, uint64_t revision, struct buf *out)
 {
-	if (t->json.len == 0) {
+	if (t->head.len == 0) {
 		buf_printf(out, "{\"op\":\"delete\",\"index\":%" PRIu64, t->index);
-	} else if (revision < t->whole_revision) {
-		buf_printf(out, "{\"op\":\"put\",\"index\":%" PRIu64 ",\"record\":", t->index);
-		buf_put(out, t->json.data, t->json.len);
-	} else {
-		buf_printf(out, "{\"op\":\"patch\",\"index\":%" PRIu64 ",\"record\":", t->index);
-		write_changed_routes(t, revision, out);
+		return;
 	}
+	buf_printf(out,
+	           "{\"op\":\"%s\",\"index\":%" PRIu64 ",\"record\":", revision < t->whole_revision ? "put" : "patch",
+	           t->index);
+	write_routes_after(t, revision, out);
 }

@@ -11,15 +11,23 @@
 /* A zeroed table has never been updated. */
 struct route_table {
 	raft_index index;        /* at which it was read */
-	uint64_t revision;       /* counts the updates that changed it */
+	raft_index marked_index; /* of the last change that may have affected every route */
+	uint64_t revision;       /* grows with each change of the table */
 	uint64_t whole_revision; /* The topic was created, deleted or resized then, which a patch cannot express. */
-	struct buf json;         /* empty if the topic does not exist */
-	struct buf rows;         /* of struct route_row, by partition */
+	struct buf head;         /* the JSON before the first route; empty if the topic does not exist */
+	struct route_row *rows;  /* by partition */
+	uint32_t count;
 };
 
+#define ROUTE_TABLE_ALL UINT64_MAX
+
 void route_table_fini(struct route_table *t);
-/* `json` is the object that svc_topic_routes writes, or empty if the topic does not exist. */
-void route_table_update(struct route_table *t, raft_index index, struct str json);
+/* Notes that a route may have changed at `index`. A partition beyond the table, like ROUTE_TABLE_ALL, marks all. */
+void route_table_mark(struct route_table *t, uint64_t partition, raft_index index);
+/* An update sets the topic, then each stale route, and then `index`. Another head or count discards all routes. */
+void route_table_set_topic(struct route_table *t, struct str head, uint32_t count);
+bool route_table_is_stale(const struct route_table *t, uint32_t partition);
+void route_table_set_route(struct route_table *t, uint32_t partition, struct str json);
 /* Is the member's id anywhere in the table? */
 bool route_table_mentions(const struct route_table *t, struct str member);
 /* Appends the line, without its last brace, for a client that has this revision. Revision 0 gets the whole table. */

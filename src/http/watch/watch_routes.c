@@ -1,6 +1,6 @@
 /* The stream of one topic's routes. A change only marks the stream. The table is sent when the client can take it, with
  * the client's current permissions, so a slow client skips versions and never builds up a backlog. A thread renders
- * the table at most once per change, for all of the topic's streams. */
+ * a route at most once per change, for all of the topic's streams. */
 #include "http/watch/watch_internal.h"
 
 #include <string.h>
@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "fsm/topics/topics.h"
 #include "http/watch/route_table.h"
+#include "service/partitions/routes.h"
 #include "service/reads.h"
 
 struct http_watched_topic {
@@ -47,6 +48,8 @@ void watch_routes_begin(struct http_watch *w)
 	if (!*at) {
 		*at = mem_zalloc(sizeof(**at) + name.len);
 		(*at)->changed_index = watch_room(w)->index;
+		/* The first read may predate changes that were offered before this table existed. */
+		route_table_mark(&(*at)->table, ROUTE_TABLE_ALL, watch_room(w)->index);
 		(*at)->name_len = name.len;
 		memcpy((*at)->name, name.p, name.len);
 	}
@@ -76,9 +79,10 @@ void watch_routes_mark(struct http_watch *w, raft_index index)
 	watch_link(&watch_room(w)->reading, w, LINK_READING);
 }
 
-static void mark_topic(struct http_watched_topic *topic, raft_index index)
+static void mark_topic(struct http_watched_topic *topic, uint64_t partition, raft_index index)
 {
-	if (!topic || topic->changed_index == index)
+	route_table_mark(&topic->table, partition, index);
+	if (topic->changed_index == index)
 		return;
 	topic->changed_index = index;
 	for (struct http_watch *w = topic->streams.first; w; w = w->links[LINK_ROUTES].next)
@@ -99,55 +103,101 @@ static void offer_member(struct http_watch_room *r, const struct fsm_change *c)
 	for (size_t slot = 0; slot < HTTP_WATCH_ROUTE_SLOTS; slot++) {
 		for (struct http_watched_topic *topic = r->routes[slot]; topic; topic = topic->next) {
 			if (is_concerned_by_member(topic, c))
-				mark_topic(topic, c->index);
+				mark_topic(topic, ROUTE_TABLE_ALL, c->index);
 		}
 	}
 }
 
+/* The change's key is TOPIC or TOPIC/PARTITION. */
+static void offer_topic(struct http_watch_room *r, const struct fsm_change *c)
+{
+	const struct str name = { c->key.p, strcspn(c->key.p, "/") };
+	struct http_watched_topic *topic = *find_topic(r, name);
+	uint64_t partition;
+
+	if (!topic)
+		return;
+	if (name.len == c->key.len || !u64_parse(str_of(name.p + name.len + 1), &partition))
+		partition = ROUTE_TABLE_ALL;
+	mark_topic(topic, partition, c->index);
+}
+
 void watch_routes_offer(struct http_watch_room *r, const struct fsm_change *c)
 {
-	if (c->domain == FSM_DOMAIN_MEMBERS) {
+	if (c->domain == FSM_DOMAIN_MEMBERS)
 		offer_member(r, c);
-	} else if (c->domain == FSM_DOMAIN_TOPICS || c->domain == FSM_DOMAIN_ASSIGNMENTS) {
-		const struct str name = { c->key.p, strcspn(c->key.p, "/") }; /* The key is TOPIC or TOPIC/PARTITION. */
-
-		mark_topic(*find_topic(r, name), c->index);
-	}
+	else if (c->domain == FSM_DOMAIN_TOPICS || c->domain == FSM_DOMAIN_ASSIGNMENTS)
+		offer_topic(r, c);
 }
 
-/* The body without its newline, or nothing if the topic does not exist. */
-static struct str table_of(const struct svc_answer *a)
+static enum http_watch_end check_permission(struct http_watch *w)
 {
-	return a->status == 200 ? (struct str){ (const char *)a->body.data, a->body.len - 1 } : STR_LIT("");
-}
-
-/* Read as the stream's client. SVC_TOPIC_ROUTES renders the table; SVC_TOPIC_ROUTES_WATCH only checks permissions. */
-static enum http_watch_end read_as_client(struct http_watch *w, enum svc_op op)
-{
-	const struct svc_request rq = {
-		.op = op, .grant = SVC_GRANT_READ, .principal = w->conn->call.rq.principal, .topic = topic_of(w)
-	};
-	enum http_watch_end end = HTTP_WATCH_ENDS;
+	const struct svc_request rq = { .op = SVC_TOPIC_ROUTES_WATCH,
+		                        .grant = SVC_GRANT_READ,
+		                        .principal = w->conn->call.rq.principal,
+		                        .topic = topic_of(w) };
 	struct svc_answer a = { 0 };
 
 	svc_read_answer(w->conn->thread->svc, &rq, &a);
-	if (a.status != 200 && a.status != 404)
-		end = a.status < 500 ? HTTP_WATCH_END_FORBIDDEN : HTTP_WATCH_END_NOT_READY;
-	else if (op == SVC_TOPIC_ROUTES)
-		route_table_update(&w->routes->table, a.index, table_of(&a));
 	buf_fini(&a.body);
-	return end;
+	if (a.status == 200 || a.status == 404)
+		return HTTP_WATCH_ENDS;
+	return a.status < 500 ? HTTP_WATCH_END_FORBIDDEN : HTTP_WATCH_END_NOT_READY;
+}
+
+static int render_stale_routes(struct route_table *t, const struct svc_routes *routes, raft_index index,
+                               struct buf *scratch)
+{
+	buf_clear(scratch);
+	svc_routes_write_head(routes, &(struct json_writer){ .out = scratch });
+	route_table_set_topic(t, watch_text(scratch), routes->topic.partition_count);
+	for (uint32_t p = 0; p < t->count; p++) {
+		if (!route_table_is_stale(t, p))
+			continue;
+		buf_clear(scratch);
+		bool is_alive;
+		const int rc = svc_routes_write_route(routes, p, &(struct json_writer){ .out = scratch }, &is_alive);
+
+		if (rc != 0)
+			return rc;
+		route_table_set_route(t, p, watch_text(scratch));
+		if (!is_alive) /* A late leader's first report ends its fault without a change that would mark the
+		                  route. */
+			route_table_mark(t, p, index + 1);
+	}
+	return 0;
+}
+
+/* Brings the table to the state in which check_permission has just run. */
+static enum http_watch_end update_table(struct http_watch *w)
+{
+	struct svc *s = w->conn->thread->svc;
+	struct route_table *t = &w->routes->table;
+	const raft_index index = fsm_reader_index(&s->reader);
+	struct svc_routes routes;
+	const int rc = svc_routes_open(s, topic_of(w), &routes);
+
+	if (index > watch_room(w)->index) /* The state has changes that have yet to mark their routes. */
+		route_table_mark(t, ROUTE_TABLE_ALL, index);
+	if (rc == ERR_NOTFOUND) {
+		route_table_set_topic(t, STR_LIT(""), 0);
+	} else if (rc != 0 || render_stale_routes(t, &routes, index, &watch_room(w)->line) != 0) {
+		t->index = 0; /* No other stream may send a table that is half updated. */
+		return HTTP_WATCH_END_NOT_READY;
+	}
+	t->index = index;
+	return HTTP_WATCH_ENDS;
 }
 
 enum http_watch_end watch_routes_send(struct http_watch *w)
 {
 	const struct route_table *t = &w->routes->table;
 	const struct fsm *f = node_fsm(w->conn->thread->server->node);
-	enum http_watch_end end = read_as_client(w, SVC_TOPIC_ROUTES_WATCH);
+	enum http_watch_end end = check_permission(w);
 
 	/* The permission does not cover an earlier topic of this name, which may have had another owner. */
 	if (end == HTTP_WATCH_ENDS && (t->index < w->routes_index || t->index < fsm_topic_version(f, topic_of(w))))
-		end = read_as_client(w, SVC_TOPIC_ROUTES);
+		end = update_table(w);
 	if (end != HTTP_WATCH_ENDS)
 		return end;
 	if (t->index < w->routes_index) {

@@ -1,4 +1,6 @@
 /* Routing for clients: the leader, address and epoch of each partition of one topic. */
+#include "service/partitions/routes.h"
+
 #include <string.h>
 
 #include "fsm/partitions/assignments.h"
@@ -18,9 +20,29 @@ static struct str route_address(struct store_txn *txn, const struct fsm_topic *t
 	             : owner_addr;
 }
 
-static int put_route(struct json_writer *w, struct store_txn *txn, const struct fsm_topic *t, uint32_t p,
-                     const struct fsm_members *members, struct arena *arena)
+int svc_routes_open(struct svc *s, struct str topic, struct svc_routes *out)
 {
+	struct err e;
+
+	*out = (struct svc_routes){ .txn = s->reader.txn, .arena = &s->arena };
+	const int rc = fsm_get_topic(out->txn, topic, &out->topic);
+
+	return rc ? rc : fsm_reader_members(&s->reader, &out->members, &e);
+}
+
+void svc_routes_write_head(const struct svc_routes *r, struct json_writer *w)
+{
+	json_begin_object(w);
+	json_field_str(w, "topic", r->topic.name);
+	json_field_str(w, "topic_id", fsm_topic_id(r->topic.record));
+	json_key(w, "routes");
+	json_begin_array(w);
+}
+
+int svc_routes_write_route(const struct svc_routes *r, uint32_t p, struct json_writer *w, bool *is_alive)
+{
+	const struct fsm_topic *t = &r->topic;
+	struct store_txn *txn = r->txn;
 	struct fsm_replicas set;
 	struct fsm_owner o;
 	const int rc = t->replicated || t->stateless ? fsm_get_replicas_of(txn, t, p, &set) : 0;
@@ -28,14 +50,15 @@ static int put_route(struct json_writer *w, struct store_txn *txn, const struct 
 	if (rc != 0)
 		return rc;
 	fsm_topic_owner(t, p, &o);
-	const struct fsm_member *leader = o.owner.len > 0 ? fsm_members_find_any(members, o.owner) : NULL;
-	const struct fsm_fault fault = fsm_leader_fault(txn, members, o.owner, t->name, p);
+	const struct fsm_member *leader = o.owner.len > 0 ? fsm_members_find_any(r->members, o.owner) : NULL;
+	const struct fsm_fault fault = fsm_leader_fault(txn, r->members, o.owner, t->name, p);
 
+	*is_alive = fault.cause == FSM_FAULT_NONE;
 	json_begin_object(w);
-	json_field_u64(w, "partition", p); /* It must come first: route_table.c splits the list there. */
+	json_field_u64(w, "partition", p);
 	json_field_str(w, "leader", o.owner);
-	json_field_str(w, "addr", leader ? route_address(txn, t, p, leader->addr, arena) : STR_LIT(""));
-	json_field_bool(w, "alive", fault.cause == FSM_FAULT_NONE);
+	json_field_str(w, "addr", leader ? route_address(txn, t, p, leader->addr, r->arena) : STR_LIT(""));
+	json_field_bool(w, "alive", *is_alive);
 	if (leader)
 		fsm_write_fault(w, fault);
 	json_field_u64(w, "epoch", t->replicated && set.count > 0 ? set.epoch : 0);
@@ -49,26 +72,20 @@ static int put_route(struct json_writer *w, struct store_txn *txn, const struct 
 int svc_topic_routes(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
 	struct json_writer w = { .out = &a->body };
-	const struct fsm_members *members;
-	struct fsm_topic t;
-	struct err e;
-	int rc = fsm_get_topic(txn, rq->topic, &t);
+	struct svc_routes routes;
+	bool is_alive;
+	int rc = svc_routes_open(s, rq->topic, &routes);
 
+	(void)txn;
 	if (rc == ERR_NOTFOUND) {
 		svc_fail_topic_missing(a);
 		return 0;
 	}
-	if (rc == 0)
-		rc = fsm_reader_members(&s->reader, &members, &e);
 	if (rc != 0)
 		return rc;
-	json_begin_object(&w);
-	json_field_str(&w, "topic", t.name);
-	json_field_str(&w, "topic_id", fsm_topic_id(t.record));
-	json_key(&w, "routes");
-	json_begin_array(&w);
-	for (uint32_t p = 0; p < t.partition_count && rc == 0; p++)
-		rc = put_route(&w, txn, &t, p, members, &s->arena);
+	svc_routes_write_head(&routes, &w);
+	for (uint32_t p = 0; p < routes.topic.partition_count && rc == 0; p++)
+		rc = svc_routes_write_route(&routes, p, &w, &is_alive);
 	if (rc != 0)
 		return rc;
 	json_end_array(&w);

@@ -1,0 +1,23 @@
+/* Renders a topic's routes one at a time, so that a stream can skip those that have not changed.
+ * Thread: the http thread that owns the struct svc. */
+#ifndef SERVICE_PARTITIONS_ROUTES_H
+#define SERVICE_PARTITIONS_ROUTES_H
+
+#include "service/task.h"
+
+/* Everything is borrowed until the thread's next read. */
+struct svc_routes {
+	struct store_txn *txn;
+	const struct fsm_members *members;
+	struct arena *arena;
+	struct fsm_topic topic;
+};
+
+/* Reads in the transaction of the thread's latest read, which must have checked the client's permission.
+ * ERR_NOTFOUND: the topic does not exist. */
+MUST_CHECK int svc_routes_open(struct svc *s, struct str topic, struct svc_routes *out);
+/* Writes the table up to its first route. The array and the object are left open. */
+void svc_routes_write_head(const struct svc_routes *r, struct json_writer *w);
+MUST_CHECK int svc_routes_write_route(const struct svc_routes *r, uint32_t p, struct json_writer *w, bool *is_alive);
+
+#endif /* SERVICE_PARTITIONS_ROUTES_H */

@@ -113,6 +113,7 @@ void http_watch_room_fini(struct http_watch_room *r)
 	assert(r->count == 0);
 	fsm_changes_leave(&r->pos);
 	buf_fini(&r->line);
+	buf_fini(&r->topic_line);
 }
 
 /* ---- giving on to those that are live ---- */

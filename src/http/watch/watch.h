@@ -86,7 +86,8 @@ struct http_watch_room {
 	uint64_t change;                                           /* number of the one being offered */
 	struct http_watched_topic *routes[HTTP_WATCH_ROUTE_SLOTS]; /* hash chains of the watched topics */
 	struct buf line;                                           /* scratch */
-	bool fresh; /* something is left to do: the turn goes round once more */
+	struct buf topic_line; /* scratch, for when `line` holds the change that follows the topic */
+	bool fresh;            /* something is left to do: the turn goes round once more */
 };
 
 /* Is this answer the beginning of a stream? Then of this type. */

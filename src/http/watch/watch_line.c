@@ -165,14 +165,13 @@ struct str watch_change_line(struct buf *out, const struct fsm_change *c)
 
 bool watch_put_topic(struct http_watch *w, const struct fsm_change *c)
 {
-	struct buf line = { 0 }; /* The room's buffer may hold the change's own line. */
+	struct buf *line = &watch_room(w)->topic_line;
 	struct str topic, record;
 	const int rc = svc_watch_topic_for(w->conn->thread->svc, &w->filter, w->sent_topics, c, &topic, &record);
 
 	if (rc == 0)
-		watch_put_line(w, watch_make_line(&line, "put", c->index, FSM_DOMAIN_TOPICS, topic, record), c->index,
+		watch_put_line(w, watch_make_line(line, "put", c->index, FSM_DOMAIN_TOPICS, topic, record), c->index,
 		               false);
-	buf_fini(&line);
 	return rc == 0 || rc == ERR_NOTFOUND;
 }
 

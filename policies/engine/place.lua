@@ -473,7 +473,7 @@ local function assign(plan, partitions, targets)
 end
 
 local function begin(cluster, topic, params, extra, is_exposed)
-  local function read_shortlist(plan) return shortlist(plan, topic, is_exposed) end
+  local function read_shortlist(plan) return shortlist(plan, topic, is_exposed, REVISED_SITES) end
   local plan = goals.new_plan(cluster, "place", params, extra, read_shortlist)
   local tag = plan.options.pool_tag
   plan.new_topic, plan.copies = topic, math.max(topic.replicas or 1, 1)

@@ -5,7 +5,6 @@
 local queues = require "engine.queues"
 
 local LARGE_FLEET = 64
-local SPARE_TURNS = 5 -- A placement looks at the member after its last choice, and may revise four choices.
 
 -- With weights, pools or rules, the counts alone do not decide whose turn it is.
 local function follows_counts(plan, topic)
@@ -15,9 +14,10 @@ local function follows_counts(plan, topic)
 end
 
 ---Returns the members, or nil if the plan needs them all. `is_exposed` means that the calling policy gets the list of
----candidates. An edited policy may filter that list, so only the built-in one gets a shortlist then.
----@type fun(plan: engine.Plan, topic: table, is_exposed: boolean): engine.Member[]?
-return function(plan, topic, is_exposed)
+---candidates. An edited policy may filter that list, so only the built-in one gets a shortlist then. `revisions` is the
+---number of choices that the placement may revise, each of which takes another turn.
+---@type fun(plan: engine.Plan, topic: table, is_exposed: boolean, revisions: integer): engine.Member[]?
+return function(plan, topic, is_exposed, revisions)
   local cluster, size, copies = plan.cluster, topic.partitions or 0, math.max(topic.replicas or 1, 1)
   local overview = cluster:overview()
   if overview.members < math.max(LARGE_FLEET, 2 * size * copies) or is_exposed and not overview.is_built_in then
@@ -32,7 +32,7 @@ return function(plan, topic, is_exposed)
     site_tag = plan.options.site_tag,
     max_disk = plan.options.max_disk,
     copies = copies,
-    head = size + SPARE_TURNS,
+    head = size + revisions + 1, -- A placement also looks at the member after its last choice.
     tail = copies > 1 and (is_small and size or 0) + 1 or 0, -- The last of equal members can be substituted as leaders.
   }
 end

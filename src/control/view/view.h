@@ -43,9 +43,10 @@ struct view_pending {
 
 /* What cluster:fleet looks up about a member. A size is negative if it is not reported. */
 struct view_fleet_row {
-	struct fsm_member_counts counts; /* as stored */
+	struct fsm_member_counts stored;
+	int64_t singles, replicas, leads; /* including the placements that are planned */
 	double bytes, capacity;
-	bool is_read, has_report, is_silent;
+	bool is_read, is_eligible, is_last_resort, is_demoted, is_unreported, is_silent;
 };
 
 /* How long the leader itself has heard nothing of a member. */

@@ -25,13 +25,13 @@ static LUA_JUMPS void set_number(lua_State *L, const char *name, double value)
 	lua_setfield(L, -2, name);
 }
 
-static LUA_JUMPS void set_report(lua_State *L, const struct fsm_member *m, const struct view_fleet_row *row)
+static LUA_JUMPS void set_report(lua_State *L, const struct view_fleet_row *row)
 {
 	if (row->bytes >= 0)
 		set_number(L, "bytes", row->bytes);
 	if (row->capacity >= 0)
 		set_number(L, "capacity", row->capacity);
-	if (!row->has_report && (m->features & BROKER_LOAD))
+	if (row->is_unreported)
 		lua_set_bool(L, "unreported", true);
 }
 
@@ -127,26 +127,37 @@ static bool is_silent(const struct cluster_view *v, const struct fsm_member *m)
 	       cluster_view_watched_silence(v, m->id) >= (double)v->settings[FSM_SETTING_FAILOVER_AFTER_S];
 }
 
-LUA_JUMPS struct view_fleet_row view_read_fleet_row(lua_State *L, const struct cluster_view *v, size_t i)
+static LUA_JUMPS struct view_fleet_row look_up_row(lua_State *L, const struct cluster_view *v,
+                                                   const struct fsm_member *m)
 {
-	if (v->fleet_rows && v->fleet_rows[i].is_read)
-		return v->fleet_rows[i];
-	const struct fsm_member *m = &v->members->rows[i];
 	struct fsm_stats stats;
 	const bool has_report =
 	    fsm_stats_get(v->reports, fsm_member_key(FSM_REPORT_MEMBER_STATS, m->id), &stats, v->reports_ms);
 	const struct fsm_stat *bytes = has_report ? fsm_stats_find(&stats, STR_LIT("bytes")) : NULL;
 	const struct fsm_stat *capacity = has_report ? fsm_stats_find(&stats, STR_LIT("capacity")) : NULL;
-	const struct view_fleet_row row = {
-		.counts = view_stored_counts(L, v, m->id),
+	return (struct view_fleet_row){
+		.stored = view_stored_counts(L, v, m->id),
 		.bytes = bytes ? bytes->value : -1,
 		.capacity = capacity ? capacity->value : -1,
 		.is_read = true,
-		.has_report = has_report,
+		.is_eligible = fsm_receiver_refusal(m->alive, m->draining, m->placeable) == 0,
+		.is_last_resort = m->last_resort && m->alive && !m->draining,
+		.is_demoted = fsm_withholds(&m->observed, WITHHOLD_LEADERSHIP),
+		.is_unreported = !has_report && (m->features & BROKER_LOAD),
 		.is_silent = is_silent(v, m),
 	};
-	if (v->fleet_rows)
-		v->fleet_rows[i] = row;
+}
+
+LUA_JUMPS struct view_fleet_row view_read_fleet_row(lua_State *L, const struct cluster_view *v, size_t i)
+{
+	const struct fsm_member *m = &v->members->rows[i];
+	if (v->fleet_rows && !v->fleet_rows[i].is_read)
+		v->fleet_rows[i] = look_up_row(L, v, m);
+	struct view_fleet_row row = v->fleet_rows ? v->fleet_rows[i] : look_up_row(L, v, m);
+	const struct fsm_member_counts counts = view_add_planned_at(v, i, row.stored);
+	row.singles = (int64_t)fsm_member_load(&counts) - counts.leads;
+	row.replicas = counts.leads + counts.follows;
+	row.leads = counts.leads;
 	return row;
 }
 
@@ -154,22 +165,21 @@ LUA_JUMPS void view_push_fleet_row(lua_State *L, const struct cluster_view *v, s
 {
 	const struct fsm_member *m = &v->members->rows[i];
 	const struct view_fleet_row row = view_read_fleet_row(L, v, i);
-	const struct fsm_member_counts counts = view_add_planned(v, m->id, row.counts);
 	view_charge(v, L, VIEW_LOOKUP_WORK);
 	lua_createtable(L, 0, with_status ? 2 * ROW_FIELDS : ROW_FIELDS);
 	lua_set_str(L, "id", m->id);
-	lua_set_bool(L, "eligible", fsm_receiver_refusal(m->alive, m->draining, m->placeable) == 0);
-	if (m->last_resort && m->alive && !m->draining)
+	lua_set_bool(L, "eligible", row.is_eligible);
+	if (row.is_last_resort)
 		lua_set_bool(L, "last_resort", true);
-	if (fsm_withholds(&m->observed, WITHHOLD_LEADERSHIP))
+	if (row.is_demoted)
 		lua_set_bool(L, "demoted", true);
-	lua_set_integer(L, "singles", (int64_t)fsm_member_load(&counts) - counts.leads);
-	lua_set_integer(L, "replicas", counts.leads + counts.follows);
-	lua_set_integer(L, "leads", counts.leads);
+	lua_set_integer(L, "singles", row.singles);
+	lua_set_integer(L, "replicas", row.replicas);
+	lua_set_integer(L, "leads", row.leads);
 	set_tags(L, tags, "tags", m->tags);
 	if (!str_is(m->labels, "{}"))
 		set_tags(L, tags, "labels", m->labels);
-	set_report(L, m, &row);
+	set_report(L, &row);
 	if (with_status)
 		set_status(L, v, m);
 	if (row.is_silent)

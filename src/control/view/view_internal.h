@@ -16,6 +16,8 @@ LUA_JUMPS void view_check_read(lua_State *L, int rc);
 LUA_JUMPS struct fsm_member_counts view_stored_counts(lua_State *L, const struct cluster_view *v, struct str id);
 /* Adds the placements that are planned and not yet applied. */
 struct fsm_member_counts view_add_planned(const struct cluster_view *v, struct str id, struct fsm_member_counts counts);
+/* The same for a row of the member table. */
+struct fsm_member_counts view_add_planned_at(const struct cluster_view *v, size_t i, struct fsm_member_counts counts);
 
 /* Both take a row of the member table. `tags` is the stack index of a table that caches the parsed tags. */
 LUA_JUMPS struct view_fleet_row view_read_fleet_row(lua_State *L, const struct cluster_view *v, size_t i);

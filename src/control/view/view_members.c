@@ -244,15 +244,27 @@ struct fsm_member_counts view_stored_counts(lua_State *L, const struct cluster_v
 	return counts;
 }
 
-struct fsm_member_counts view_add_planned(const struct cluster_view *v, struct str id, struct fsm_member_counts counts)
+static struct fsm_member_counts add_pending(const struct cluster_view *v, struct view_pending pending,
+                                            struct fsm_member_counts counts)
 {
-	const struct view_pending pending = pending_of(v, id);
 	counts.coming += pending.partitions;
 	counts.leads += pending.leads;
 	counts.follows += pending.copies - pending.leads;
 	if (v->choices)
-		view_choices_count(v, id, &counts);
+		view_choices_count(v, pending.member, &counts);
 	return counts;
+}
+
+struct fsm_member_counts view_add_planned(const struct cluster_view *v, struct str id, struct fsm_member_counts counts)
+{
+	return add_pending(v, pending_of(v, id), counts);
+}
+
+struct fsm_member_counts view_add_planned_at(const struct cluster_view *v, size_t i, struct fsm_member_counts counts)
+{
+	const struct str id = v->members->rows[i].id;
+	const bool is_in_order = i < v->pending_count && v->pending[i].member.p == id.p;
+	return add_pending(v, is_in_order ? v->pending[i] : pending_of(v, id), counts);
 }
 
 static LUA_JUMPS int view_load(lua_State *L)

@@ -10,8 +10,6 @@
 #include "control/view/view_internal.h"
 #include "fsm/changes/changes.h"
 #include "fsm/members/tags.h"
-#include "fsm/serving/withheld.h"
-#include "model/protocol.h"
 
 enum { QUERY = 2, KEY_FUNCTION, KEY_ARGUMENT, TAG_CACHE }; /* stack slots */
 
@@ -40,6 +38,11 @@ struct site {
 
 struct sites {
 	struct site *by_hash[256];
+	struct known_tags { /* Members of one site usually have the same tags, which are then parsed only once. */
+		const struct fsm_member *member;
+		struct site *site;
+	} by_tags[256];
+	struct site *unused;
 	size_t named;
 };
 
@@ -79,47 +82,54 @@ static LUA_JUMPS void *push_array(lua_State *L, size_t count, size_t size)
 }
 
 /* Ordinary members of one site differ only in their counts. The policy has its own rules for all others. */
-static bool is_ordinary(const struct query *q, const struct fsm_member *m, const struct view_fleet_row *row)
+static bool is_ordinary(const struct query *q, const struct view_fleet_row *row)
 {
 	const bool is_full = row->capacity > 0 && row->bytes > row->capacity * q->max_disk;
-	const bool owes_report = !row->has_report && (m->features & BROKER_LOAD);
-	return fsm_receiver_refusal(m->alive, m->draining, m->placeable) == 0 && !m->last_resort && !row->is_silent &&
-	       !fsm_withholds(&m->observed, WITHHOLD_LEADERSHIP) && !is_full && !owes_report;
+	return row->is_eligible &&
+	       !(row->is_last_resort || row->is_silent || row->is_demoted || row->is_unreported || is_full);
 }
 
-/* `unused` becomes the site if there is none of this name yet. */
-static void join_site(struct sites *sites, struct str name, struct site *unused, struct candidate *c)
+static struct site *find_or_add_site(struct sites *sites, struct str name)
 {
 	struct site **link = &sites->by_hash[name.p ? fsm_hash(name) % ARRAY_LEN(sites->by_hash) : 0];
 	while (*link && !(str_eq((*link)->name, name) && !(*link)->name.p == !name.p))
 		link = &(*link)->same_hash;
-	if (*link) {
-		(*link)->last->next_in_site = c;
-	} else {
-		*link = unused;
-		*unused = (struct site){ .name = name, .first = c };
+	if (!*link) {
+		*link = sites->unused++;
+		**link = (struct site){ .name = name };
 		sites->named += name.p != NULL;
 	}
-	c->site = *link;
-	c->site->last = c;
-	c->site->size++;
+	return *link;
+}
+
+static struct site *site_of(struct sites *sites, const struct fsm_member *m, struct str tag, struct arena *arena)
+{
+	struct known_tags *known = &sites->by_tags[fsm_hash(m->tags) % ARRAY_LEN(sites->by_tags)];
+	if (!known->member || !str_eq(known->member->tags, m->tags) || !str_eq(known->member->labels, m->labels))
+		*known = (struct known_tags){ m, find_or_add_site(sites, fsm_find_member_tag(m, tag, true, arena)) };
+	return known->site;
+}
+
+static void join_site(struct site *site, struct candidate *c)
+{
+	*(site->last ? &site->last->next_in_site : &site->first) = c;
+	site->last = c;
+	site->size++;
+	c->site = site;
 }
 
 /* Returns the number of sites that have a name. */
 static LUA_JUMPS size_t group_by_site(lua_State *L, const struct cluster_view *v, const struct query *q,
                                       struct candidate *all)
 {
-	struct site *space = push_array(L, v->members->count, sizeof(*space));
-	struct sites sites = { 0 };
+	struct sites sites = { .unused = lua_newuserdatauv(L, v->members->count * sizeof(struct site), 0) };
 	for (size_t i = 0; i < v->members->count; i++) {
-		const struct fsm_member *m = &v->members->rows[i];
 		const struct view_fleet_row row = view_read_fleet_row(L, v, i);
-		if (!is_ordinary(q, m, &row))
+		if (!is_ordinary(q, &row))
 			continue;
-		const struct fsm_member_counts n = view_add_planned(v, m->id, row.counts);
-		all[i].leads = n.leads;
-		all[i].count = q->copies > 1 ? (int64_t)n.leads + n.follows : (int64_t)fsm_member_load(&n) - n.leads;
-		join_site(&sites, fsm_find_member_tag(m, q->site_tag, true, v->scratch), &space[i], &all[i]);
+		all[i].leads = row.leads;
+		all[i].count = q->copies > 1 ? row.replicas : row.singles;
+		join_site(site_of(&sites, &v->members->rows[i], q->site_tag, v->scratch), &all[i]);
 	}
 	return sites.named;
 }

@@ -49,29 +49,41 @@ struct svc_task *svc_task_begin(struct svc *s, const struct svc_request *rq, svc
 	return t;
 }
 
+static struct svc_task **list_of(const struct svc_task *t)
+{
+	return t->state == SVC_TASK_APPLIED || t->state == SVC_TASK_NAME ? &t->svc->waiting : &t->svc->expecting;
+}
+
 static void unlink_waiting(struct svc_task *t)
 {
-	struct svc *s = t->svc;
+	struct svc_task **list = list_of(t);
 
-	if (!t->prev && !t->next && s->waiting != t)
+	if (!t->prev && !t->next && *list != t)
 		return;
-	*(t->prev ? &t->prev->next : &s->waiting) = t->next;
+	*(t->prev ? &t->prev->next : list) = t->next;
 	if (t->next)
 		t->next->prev = t->prev;
 	t->prev = t->next = NULL;
 }
 
-static void link_until(struct svc_task *t, enum svc_task_state state, uint64_t deadline_ms)
+static void note_deadline(const struct svc_task *t)
 {
 	struct svc *s = t->svc;
 
+	if (list_of(t) == &s->expecting && t->deadline_ms < s->expecting_due_ms)
+		s->expecting_due_ms = t->deadline_ms;
+}
+
+static void link_until(struct svc_task *t, enum svc_task_state state, uint64_t deadline_ms)
+{
 	t->state = state;
 	t->deadline_ms = deadline_ms;
 	t->prev = NULL;
-	t->next = s->waiting;
+	t->next = *list_of(t);
 	if (t->next)
 		t->next->prev = t;
-	s->waiting = t;
+	*list_of(t) = t;
+	note_deadline(t);
 }
 
 static void link_waiting(struct svc_task *t, enum svc_task_state state, uint64_t timeout_ms)
@@ -281,10 +293,9 @@ static void take_asked(struct svc *s)
 }
 
 /* Newest first in the list, oldest first in what is done: a name goes to who waited longest. */
-static void take_waiting(struct svc *s, uint64_t now_ms)
+static void take_waiting(struct svc *s, struct svc_task *t, uint64_t now_ms)
 {
 	raft_index applied = svc_applied_index(s);
-	struct svc_task *t = s->waiting;
 
 	while (t && t->next)
 		t = t->next;
@@ -298,6 +309,8 @@ static void take_waiting(struct svc *s, uint64_t now_ms)
 			resume(t, SVC_WAKE_REACHED);
 		} else if (now_ms >= t->deadline_ms) {
 			resume(t, SVC_WAKE_TIMEOUT);
+		} else {
+			note_deadline(t);
 		}
 		t = prev;
 	}
@@ -315,7 +328,11 @@ void svc_tasks_turn(struct svc *s, uint64_t now_ms)
 	take_completions(s);
 	take_asked(s);
 	svc_member_waits_turn(&s->member_waits, now_ms, end_member_wait);
-	take_waiting(s, now_ms);
+	take_waiting(s, s->waiting, now_ms);
+	if (now_ms >= s->expecting_due_ms) {
+		s->expecting_due_ms = UINT64_MAX;
+		take_waiting(s, s->expecting, now_ms);
+	}
 	svc_backlog_turn(s);
 }
 
@@ -332,6 +349,8 @@ bool svc_tasks_prepare_sleep(struct svc *s, uint64_t *next_ms)
 		want = s->member_waits.index + 1;
 	if (member_wait && member_wait->deadline_ms < *next_ms)
 		*next_ms = member_wait->deadline_ms;
+	if (s->expecting && s->expecting_due_ms < *next_ms)
+		*next_ms = s->expecting_due_ms;
 	for (const struct svc_task *t = s->waiting; t; t = t->next) {
 		if (t->state == SVC_TASK_NAME && svc_name_is_free(&s->shared->names, t->stripe))
 			work = true;

@@ -91,7 +91,7 @@ struct svc_task {
 	uint32_t slot, generation;
 	enum svc_task_state state;
 	bool owed;                    /* a completion of the node is outstanding */
-	struct svc_task *prev, *next; /* in svc->waiting while its state has a deadline */
+	struct svc_task *prev, *next; /* in one of svc's lists while its state has a deadline */
 	raft_index want;              /* SVC_TASK_APPLIED */
 	uint64_t deadline_ms;         /* monotonic */
 	uint32_t stripe;              /* of the name; held while holds_name */
@@ -138,7 +138,10 @@ struct svc {
 	uint32_t *free_slots;    /* stack */
 	size_t free_count;
 	size_t outstanding;
-	struct svc_task *waiting; /* those with a deadline */
+	struct svc_task *waiting; /* those whose condition is checked in every turn */
+	/* A reply resumes these, so they are visited only when one may have timed out, from `expecting_due_ms` on. */
+	struct svc_task *expecting;
+	uint64_t expecting_due_ms;
 	struct svc_member_waits member_waits;
 	struct {
 		bool enabled;

@@ -207,6 +207,13 @@ static size_t count_ahead(const struct json_reader *r)
 	}
 }
 
+/* The same for a list whose next item has begun with `ev`. */
+static size_t count_from(const struct json_reader *r, enum json_event ev)
+{
+	struct json_reader ahead = *r;
+	return json_skip(&ahead, ev) ? 1 + count_ahead(&ahead) : 1;
+}
+
 static int read_str_list(struct in *in, enum json_event ev, struct str_list *out)
 {
 	if (ev != JSON_ARRAY)
@@ -349,19 +356,26 @@ static int read_record_ptr(struct in *in, const struct record_type *t, enum json
 	return rc;
 }
 
+/* Growing a list costs less than parsing it twice. Only the rest of a long one is counted, to bound the wasted memory.
+ */
+#define GROWN_ITEMS 256
+
 static int read_record_list(struct in *in, const struct record_type *t, enum json_event ev, struct record_list *out)
 {
 	if (ev != JSON_ARRAY)
 		return refuse_type(in, "a list of objects", ev);
-	const size_t count = count_ahead(&in->r);
-	char *items = arena_zalloc(in->a, count * t->size);
-	for (size_t i = 0; (ev = json_next(&in->r)) != JSON_ARRAY_END; i++) {
+	size_t count = 0, capacity = 1;
+	char *items = arena_zalloc(in->a, t->size);
+	for (; (ev = json_next(&in->r)) != JSON_ARRAY_END; count++) {
 		if (ev == JSON_ERROR)
 			return refuse_json(in);
-		assert(i < count);
+		if (count == capacity) {
+			capacity = count < GROWN_ITEMS ? 4 * count : count + count_from(&in->r, ev);
+			items = memcpy(arena_zalloc(in->a, capacity * t->size), items, count * t->size);
+		}
 		struct step step;
-		const struct step *up = enter_index(in, &step, i);
-		const int rc = read_record(in, t, ev, items + i * t->size);
+		const struct step *up = enter_index(in, &step, count);
+		const int rc = read_record(in, t, ev, items + count * t->size);
 		in->at = up;
 		if (rc)
 			return rc;

@@ -245,6 +245,29 @@ static void test_topic_alter_body(void **state)
 	arena_fini(&a);
 }
 
+static void test_a_list_keeps_its_records_as_it_grows(void **state)
+{
+	(void)state;
+	struct buf text = { 0 };
+	buf_puts(&text, "{\"grants\":[");
+	for (size_t count = 1; count <= 300; count++) {
+		struct arena a = { 0 };
+		struct record_fault f;
+		struct user_grants g;
+		buf_printf(&text, "%s{\"action\":\"%zu\"", count > 1 ? "," : "", count);
+		assert_int_not_equal(read_body(&user_grants_type, buf_cstr(&text), &a, &g, &f), 0);
+		buf_puts(&text, "}]}");
+		assert_int_equal(read_body(&user_grants_type, buf_cstr(&text), &a, &g, &f), 0);
+		assert_int_equal(g.grants.count, count);
+		const struct grant *grants = g.grants.items;
+		for (size_t i = 0; i < count; i++)
+			assert_true(str_is(grants[i].action, arena_printf(&a, "%zu", i + 1)));
+		text.len -= strlen("]}");
+		arena_fini(&a);
+	}
+	buf_fini(&text);
+}
+
 /* Grants must be given, and may be empty or null: both clear. A skip needs both its numbers. */
 static void test_required_fields_of_bodies(void **state)
 {
@@ -305,6 +328,7 @@ int main(void)
 		cmocka_unit_test(test_secrets_are_not_public),
 		cmocka_unit_test(test_topic_create_body),
 		cmocka_unit_test(test_topic_alter_body),
+		cmocka_unit_test(test_a_list_keeps_its_records_as_it_grows),
 		cmocka_unit_test(test_required_fields_of_bodies),
 		cmocka_unit_test(test_row_keys),
 	};

@@ -74,13 +74,16 @@ static const char *append_argument(struct log_record *r, const char *fmt, va_lis
 		fmt++;
 		precision = read_count(&fmt, args);
 	}
+	if (*fmt == 's') {
+		append_string(r, va_arg(*args, const char *), precision, fmt + 1);
+		*is_number = false;
+		return fmt + 1;
+	}
 	const size_t wide = strspn(fmt, "lzj");
 	const char type = fmt[wide];
 
 	fmt += wide + 1;
-	if (type == 's') {
-		append_string(r, va_arg(*args, const char *), precision, fmt);
-	} else if (type == 'd') {
+	if (type == 'd') {
 		snprintf(text, sizeof(text), "%0*lld", width, wide ? va_arg(*args, long long) : va_arg(*args, int));
 	} else if (type == 'u' || type == 'x' || type == 'o') {
 		snprintf(text, sizeof(text),
@@ -119,7 +122,7 @@ static char *skip_underscore(char *p, const char *end)
  */
 static void mask_tokens(char *p, const char *end)
 {
-	while ((p = memmem(p, (size_t)(end - p), "veena", 5)) != NULL) {
+	while (end - p > TOKEN_ID_DIGITS && (p = memmem(p, (size_t)(end - p), "veena", 5)) != NULL) {
 		p += 5;
 		char *id = skip_underscore(p, end);
 		char *secret = id && end - id > TOKEN_ID_DIGITS ? skip_underscore(id + TOKEN_ID_DIGITS, end) : NULL;

@@ -21,6 +21,26 @@ static bool is_plain(uint8_t c)
 	return c >= 0x20 && c < 0x7f && c != '"' && c != '\\';
 }
 
+/* Counts the plain bytes at the start. Every write logs a line, so this tests eight bytes at a time. */
+static size_t count_plain(const uint8_t *p, size_t len)
+{
+	const uint64_t ones = UINT64_MAX / 255;
+	size_t n = 0;
+
+	for (; len - n >= 8; n += 8) {
+		const uint64_t w = get_le64(p + n);
+		/* A byte that is not plain gets its high bit from one of these terms. Plain bytes cause no carry. */
+		const uint64_t ends =
+		    w | (w + ones) | (w - ones * 0x20) | ((w ^ ones * '"') - ones) | ((w ^ ones * '\\') - ones);
+
+		if (ends & ones << 7)
+			return n + (size_t)__builtin_ctzll(ends & ones << 7) / 8;
+	}
+	while (n < len && is_plain(p[n]))
+		n++;
+	return n;
+}
+
 /* Write the first character as it appears in a JSON string, and return the number of bytes consumed. */
 static size_t escape_char(const uint8_t *p, size_t left, char out[ESCAPE_SIZE])
 {
@@ -52,8 +72,7 @@ static void put_escaped(struct buf *out, const void *text, size_t len)
 	for (size_t i = 0; i < len;) {
 		const size_t from = i;
 
-		while (i < len && is_plain(p[i]))
-			i++;
+		i += count_plain(p + i, len - i);
 		buf_put(out, p + from, i - from);
 		if (i < len) {
 			i += escape_char(p + i, len - i, one);

@@ -39,6 +39,21 @@ static void test_text_is_quoted_and_escaped(void **state)
 	assert_ends_with(" v=\"\\u000a\\u001b\\u007f\\u009b\\u2028\\u200f\\ufffd\xc3\xa9\\ufffd\"\n");
 }
 
+static void test_every_byte_is_escaped_at_every_position(void **state)
+{
+	(void)state;
+	log_configure(LOG_LEVEL_INFO, LOG_FORMAT_TEXT);
+	for (int byte = 1; byte <= UINT8_MAX; byte++) {
+		for (size_t at = 0; at < 18; at++) {
+			char text[] = "abcdefgh !#[]~opqr", escaped[64];
+
+			text[at] = (char)byte;
+			log_info("e", "v=\"%s\"", text);
+			assert_non_null(strstr(line, log_quote(escaped, sizeof(escaped), text, strlen(text))));
+		}
+	}
+}
+
 static void test_json_types_follow_the_format(void **state)
 {
 	(void)state;
@@ -71,6 +86,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_text_is_quoted_and_escaped),
+		cmocka_unit_test(test_every_byte_is_escaped_at_every_position),
 		cmocka_unit_test(test_json_types_follow_the_format),
 		cmocka_unit_test(test_long_value_keeps_later_fields),
 	};

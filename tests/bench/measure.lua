@@ -156,12 +156,18 @@ end
 
 -- ---- goals and parts ----
 
-local goals, missed, parts, failed = {}, 0, 0, {}
+local summary, goals, missed, parts, failed = {}, 0, 0, 0, {}
+
+-- Prints a figure now, and again in the summary.
+function measure.report(what, value, verdict)
+	summary[#summary + 1] = ("%-66s %8.2f  %s"):format(what, value, verdict or "no goal")
+	print("  " .. summary[#summary])
+end
 
 local function note(what, value, sign, bound, is_met)
+	goals = goals + 1
 	if not is_met then missed = missed + 1 end
-	goals[#goals + 1] = ("%-66s %8.2f  goal %s %-6g %s"):format(what, value, sign, bound, is_met and "met" or "MISSED")
-	print("  " .. goals[#goals])
+	measure.report(what, value, ("goal %s %-6g %s"):format(sign, bound, is_met and "met" or "MISSED"))
 end
 
 -- None is an assertion, since machines differ: a missed one is printed as missed.
@@ -192,8 +198,9 @@ end
 function measure.finish()
 	assert(parts > 0, "no such part: " .. PART)
 	print()
-	for _, line in ipairs(goals) do print(line) end
-	measure.say("%d goals, %d missed%s", #goals, missed, #failed > 0 and "; FAILED: " .. table.concat(failed, " ") or "")
+	for _, line in ipairs(summary) do print(line) end
+	measure.say("%d goals, %d missed, %d figures without a goal%s", goals, missed, #summary - goals,
+		#failed > 0 and "; FAILED: " .. table.concat(failed, " ") or "")
 	os.exit(#failed == 0)
 end
 

@@ -5,6 +5,9 @@
 --   make bench-peers BRIEF=1              does it run to its end? its figures say nothing
 --   make bench-peers ETCD=PATH            compare with this etcd instead of Debian's
 --
+-- Some ratios against etcd have no goal. Their goals were set against etcd's slower HTTP gateway, or compared veena's
+-- private memory with etcd's resident memory, and so do not apply to what is measured here.
+--
 -- What bare bounds answer is measured by `make bench`, what a snapshot costs by `make bench-snapshot`.
 
 local socket = require "socket"
@@ -66,17 +69,17 @@ measure.part("writes", { flags = ONE_THREAD }, function(c)
 	local theirs = grpc.side(c, first.port, grpc.PUT, measure.pids_of(etcd))
 	local r = measure.compare("durable writes, three nodes", { ours, theirs }, { connections = 64 })
 	goal("writes, 64 connections: rate against etcd", r.rate, 3)
-	goal_most("writes, 64 connections: p99 against etcd", r.p99, 0.25)
-	goal_most("writes, 64 connections: processor time of all nodes against etcd", r.cpu, 0.25)
+	measure.report("writes, 64 connections: p99 against etcd", r.p99)
+	measure.report("writes, 64 connections: processor time of all nodes against etcd", r.cpu)
 	r = measure.compare("durable writes, three nodes", { ours, theirs }, { connections = 1 })
-	goal_most("writes, 1 connection: p50 against etcd", r.p50, 0.6)
+	measure.report("writes, 1 connection: p50 against etcd", r.p50)
 	r = measure.compare("durable writes at a follower and at the leader",
 		{ side("follower", c:follower().http_port, ALTER), side("leader", leader.http_port, ALTER) }, { connections = 64 })
 	goal("writes, 64 connections: rate at a follower against the leader", r.rate, 0.75)
 
 	r = measure.compare("creates of three placed partitions against puts",
 		{ creating_side("veena", leader.http_port), theirs }, { connections = 64 })
-	goal("creates of 3 placed partitions: rate against etcd's puts", r.rate, 1.5)
+	measure.report("creates of 3 placed partitions: rate against etcd's puts", r.rate)
 end)
 
 measure.part("one", { nodes = 1, alone = true, flags = ONE_THREAD }, function(c)
@@ -87,7 +90,7 @@ measure.part("one", { nodes = 1, alone = true, flags = ONE_THREAD }, function(c)
 	local ours = side("veena", c.nodes[1].http_port, ALTER)
 	local theirs = grpc.side(c, etcd.port, grpc.PUT, { etcd.pid })
 	local r = measure.compare("durable writes, one node", { ours, theirs }, { connections = 64 })
-	goal("writes, one node: rate against etcd", r.rate, 4)
+	measure.report("writes, one node: rate against etcd", r.rate)
 	-- redis-benchmark speaks its protocol; each side has its own client.
 	local sets = { name = "Redis", ask = function(connections)
 		return rivals.redis_sets(redis, connections, sized(30000, 1000), measure.names)
@@ -142,10 +145,10 @@ measure.part("reads", { flags = ONE_THREAD }, function(c)
 	local get = { method = "GET", target = "/v1/topics/bench-%" }
 	local ours = side("veena", follower.http_port, get)
 	local r = measure.compare("local reads", { ours, ranges(etcd[1].port, grpc.LOCAL_GET) }, { connections = 64 })
-	goal("local GET: rate against etcd's serializable range", r.rate, 9)
+	measure.report("local GET: rate against etcd's serializable range", r.rate)
 	r = measure.compare("strong reads at the leader", { side("veena", leader.http_port, get,
 		{ target = get.target .. "?consistency=strong" }), ranges(first.port, grpc.LINEARIZABLE_GET) }, { connections = 64 })
-	goal("strong GET at the leader: rate against etcd's linearizable range", r.rate, 4)
+	measure.report("strong GET at the leader: rate against etcd's linearizable range", r.rate)
 	for _, node in ipairs(etcd) do node:stop(proc.SIGKILL) end
 	local nginx = rivals.nginx(c, measure.names, follower:get("/v1/topics/bench-1", 200).body)
 	r = measure.compare("local reads against static files", { ours, side("nginx", nginx, get) }, { connections = 64 })
@@ -332,15 +335,15 @@ measure.part("state", { nodes = 1, alone = true, flags = NO_SNAPSHOTS }, functio
 
 	node:wait_ready()
 	local etcd = rivals.etcd(c, 1)[1]
-	local function memory(what, most)
+	local function memory(what)
 		local ours, theirs = measure.memory_mib(node.pid, "VmRSS"), measure.memory_mib(etcd.pid, "VmRSS")
 		say("resident memory, %s: veena %.1f MiB, etcd %.1f MiB", what, ours, theirs)
-		goal_most("resident memory, " .. what .. ": against etcd", ours / theirs, most)
+		measure.report("resident memory, " .. what .. ": against etcd", ours / theirs)
 	end
-	memory("empty", 0.5)
+	memory("empty")
 	fill_topics(node, count)
 	fill(etcd.port, PUT, count)
-	memory("100,000 topics", 0.15)
+	memory("100,000 topics")
 
 	local ours, theirs = {}, {}
 	for turn = 1, measure.turns do

@@ -209,6 +209,23 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			assert.not_matches("records_lost", f:health())
 		end)
 
+		harness.case("keeps other brokers' old logs until the loss is accepted", CLUSTER, function(c)
+			local f = begin(c, is_go, 1)
+			local function confirm()
+				return f.node:get("/v1/confirm/topics/t/partitions/0?member=b2&id=" .. f.ids.t, 200).json
+			end
+			f:create("t", "b1")
+			f:stop("b1")
+			assert(os.remove(f:path("b1", "t")))
+			f:start("b1")
+			f:write("t", "b1")
+			f:wait_health("t/0, on b1, has lost records")
+			f:start("b2")
+			assert.equal("fallback", confirm().as)
+			f.sh:ok("veena topics accept-loss t/0")
+			eventually("the deletion is confirmed", function() return confirm().holds == false end)
+		end)
+
 		harness.case("shows an only copy that is missing or empty after a crash", CLUSTER, function(c)
 			local f = begin(c, is_go, 1)
 			f.ids.unused = f.node:post("/v1/topics", { name = "unused", partitions = 1, replicas = 1 }, 201).json.id

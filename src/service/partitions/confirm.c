@@ -11,6 +11,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/former.h"
+#include "fsm/serving/losses.h"
 #include "fsm/serving/serving.h"
 #include "model/records.h"
 #include "service/partitions/assignments.h"
@@ -120,9 +121,14 @@ static bool is_dependable(struct store_txn *txn, const struct fsm_members *membe
 static const char *reason_to_keep(struct store_txn *txn, const struct fsm_members *members, const struct fsm_owner *o,
                                   const struct fsm_replicas *set, const struct svc_request *rq)
 {
+	struct str lost_on;
+
 	if (!fsm_members_find(members, rq->member) && fsm_get_tombstone(txn, rq->member, NULL) != 0)
 		return "unknown_member";
 	if (fsm_find_former(txn, (struct fsm_former){ rq->topic, (uint32_t)rq->partition, rq->member }, NULL))
+		return "fallback";
+	/* A log that is left from a move or a restore may be the last copy of the lost records. */
+	if (fsm_get_loss(txn, rq->topic, (uint32_t)rq->partition, &lost_on))
 		return "fallback";
 	/* A broker of 0.3.0 cannot declare `quorum_acks`, but may need a former replica until its first report. */
 	if (fsm_get_condition(txn, REPLICA_UNCONFIRMED, o->owner, rq->topic, (uint32_t)rq->partition, NULL))

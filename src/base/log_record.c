@@ -62,6 +62,17 @@ static int read_count(const char **fmt, va_list *args)
 	return n;
 }
 
+/* Every write logs two numbers, and snprintf is slow for them. */
+static void format_decimal(char *out, unsigned long long n)
+{
+	for (unsigned long long rest = n; rest >= 10; rest /= 10)
+		out++;
+	out[1] = '\0';
+	for (; n >= 10; n /= 10)
+		*out-- = (char)('0' + n % 10);
+	*out = (char)('0' + n);
+}
+
 /* Expand the conversion that follows a '%', and return the rest of the format. A width pads with zeros. */
 static const char *append_argument(struct log_record *r, const char *fmt, va_list *args, bool *is_number)
 {
@@ -84,13 +95,23 @@ static const char *append_argument(struct log_record *r, const char *fmt, va_lis
 
 	fmt += wide + 1;
 	if (type == 'd') {
-		snprintf(text, sizeof(text), "%0*lld", width, wide ? va_arg(*args, long long) : va_arg(*args, int));
+		const long long n = wide ? va_arg(*args, long long) : va_arg(*args, int);
+
+		if (n >= 0 && width == 0)
+			format_decimal(text, (unsigned long long)n);
+		else
+			snprintf(text, sizeof(text), "%0*lld", width, n);
 	} else if (type == 'u' || type == 'x' || type == 'o') {
-		snprintf(text, sizeof(text),
-		         type == 'u'   ? "%0*llu"
-		         : type == 'x' ? "%0*llx"
-		                       : "%0*llo",
-		         width, wide ? va_arg(*args, unsigned long long) : va_arg(*args, unsigned));
+		const unsigned long long n = wide ? va_arg(*args, unsigned long long) : va_arg(*args, unsigned);
+
+		if (type == 'u' && width == 0)
+			format_decimal(text, n);
+		else
+			snprintf(text, sizeof(text),
+			         type == 'u'   ? "%0*llu"
+			         : type == 'x' ? "%0*llx"
+			                       : "%0*llo",
+			         width, n);
 	} else if (type == 'f' || type == 'g') {
 		snprintf(text, sizeof(text), type == 'f' ? "%.*f" : "%.*g", precision, va_arg(*args, double));
 	} else {

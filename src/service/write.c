@@ -433,7 +433,7 @@ void svc_write_propose(struct svc_task *t)
 		return;
 	}
 	if (svc_ops[t->rq.op].audit && log_enabled(LOG_LEVEL_INFO))
-		t->change = svc_describe_proposal(p.entry, &t->arena).text;
+		t->change = svc_describe_proposal(p.entry, &t->arena);
 	t->resume = on_proposed;
 	if (!node_propose(t->svc->shared->node, &p)) {
 		svc_write_fail(t, 503, "overloaded", "none",

@@ -208,7 +208,7 @@ static void record_actor(struct svc_task *t, enum svc_wake why)
 
 	entry_builder_fini(&b);
 	if (is_built)
-		t->change = svc_describe_proposal(p.entry, &t->arena).text;
+		t->change = svc_describe_proposal(p.entry, &t->arena);
 	if (!is_built || !node_propose(t->svc->shared->node, &p)) {
 		on_change_applied(t, why);
 		return;

@@ -66,18 +66,19 @@ struct summary {
 	size_t omitted;
 };
 
-static void add_command(struct summary *summary, const struct row *row, struct svc_template_input *in)
+static void add_command(struct summary *summary, const struct row *row, bool with_subject,
+                        struct svc_template_input *in)
 {
 	if (!row->text[0])
 		return;
-	if (summary->text.len == 0)
-		svc_template_fill(row->subject, in, &summary->subject);
-	else
+	if (summary->text.len > 0)
 		buf_puts(&summary->text, "; ");
+	else if (with_subject)
+		svc_template_fill(row->subject, in, &summary->subject);
 	svc_template_fill(row->text, in, &summary->text);
 }
 
-static struct svc_change describe_commands(const void *bytes, size_t len, struct arena *arena)
+static struct svc_change describe_commands(const void *bytes, size_t len, bool with_subject, struct arena *arena)
 {
 	struct svc_change change = { STR_LIT(""), STR_LIT("bookkeeping"), true };
 	struct summary summaries[ROLE_BOOKKEEPING + 1] = { 0 };
@@ -104,7 +105,7 @@ static struct svc_change describe_commands(const void *bytes, size_t len, struct
 		if (row->role == ROLE_DETAIL && summaries[ROLE_CHANGE].text.len > 0)
 			shown[c.type] = SHOWN_PER_TYPE;
 		else
-			add_command(&summaries[row->role], row, &in);
+			add_command(&summaries[row->role], row, with_subject, &in);
 	}
 	buf_fini(&in.scratch);
 	/* The most important role that occurs describes the entry. */
@@ -115,16 +116,17 @@ static struct svc_change describe_commands(const void *bytes, size_t len, struct
 			continue;
 		if (summary->omitted > 0)
 			buf_printf(&summary->text, "; and %zu more", summary->omitted);
-		change.subject = keep_text(&summary->subject, arena);
+		if (with_subject)
+			change.subject = keep_text(&summary->subject, arena);
 		change.text = keep_text(&summary->text, arena);
 		change.is_bookkeeping = role == ROLE_BOOKKEEPING;
 	}
 	return change;
 }
 
-struct svc_change svc_describe_proposal(const struct slab *entry, struct arena *arena)
+struct str svc_describe_proposal(const struct slab *entry, struct arena *arena)
 {
-	return describe_commands(entry->data, entry->len, arena);
+	return describe_commands(entry->data, entry->len, false, arena).text;
 }
 
 struct svc_change svc_describe_entry(const struct entry *e, struct arena *arena)
@@ -133,7 +135,7 @@ struct svc_change svc_describe_entry(const struct entry *e, struct arena *arena)
 	struct raft_conf conf;
 
 	if (e->kind == ENTRY_COMMAND)
-		return describe_commands(e->data, e->len, arena);
+		return describe_commands(e->data, e->len, true, arena);
 	if (e->kind != ENTRY_CONFIG) {
 		buf_printf(&text, "leader elected for term %" PRIu64, e->term);
 	} else if (raft_conf_decode(e->data, e->len, &conf, NULL) == 0) {

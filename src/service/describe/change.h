@@ -14,7 +14,8 @@ struct svc_change {
 };
 
 struct svc_change svc_describe_entry(const struct entry *e, struct arena *arena);
-struct svc_change svc_describe_proposal(const struct slab *entry, struct arena *arena);
+/* Returns only the text. */
+struct str svc_describe_proposal(const struct slab *entry, struct arena *arena);
 /* Does changes.def have a row for this command type? A test requires that of every type. */
 bool svc_command_is_described(unsigned type);
 

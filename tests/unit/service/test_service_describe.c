@@ -97,8 +97,10 @@ static void test_a_long_entry_is_summarised(void **state)
 		    &b, CMD_PARTITION_PIN,
 		    &(struct cmd_partition_pin){ .topic = STR_LIT("t"), .partition = p, .pinned = p != 1 });
 	assert_int_equal(entry_builder_finish(&b, &(struct entry_header){ 0 }, &entry, &e), 0);
-	const struct svc_change change = svc_describe_proposal(entry, &arena);
+	const struct entry logged = { .kind = ENTRY_COMMAND, .data = entry->data, .len = (uint32_t)entry->len };
+	const struct svc_change change = svc_describe_entry(&logged, &arena);
 
+	assert_true(str_eq(svc_describe_proposal(entry, &arena), change.text));
 	assert_true(str_is(change.subject, "t/0"));
 	assert_true(str_is(change.text, "pin t/0; unpin t/1; pin t/2; and 97 more"));
 	assert_false(change.is_bookkeeping);

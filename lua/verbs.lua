@@ -121,7 +121,8 @@ local function write_topic(c, call, method, path, record, show)
 end
 
 local function minimum(t)
-  return t.min_in_sync_wanted and ("%d (%d wanted)"):format(t.min_in_sync or 1, t.min_in_sync_wanted) or t.min_in_sync
+  local active = t.min_in_sync or 1
+  return t.min_in_sync_wanted and ("%d (%d wanted)"):format(active, t.min_in_sync_wanted) or active
 end
 
 local function names_of(option_list)
@@ -181,7 +182,7 @@ local function show_topic(t, c)
     { "write without lease", t.write_without_lease and "yes" or "no" }, { "owner", t.owner },
     { "labels", fanout.show_labels(t.labels) }, created,
   } or {
-    { "name", t.name }, { "id", t.id }, { "partitions", t.partitions }, { "copies", t.replicas },
+    { "name", t.name }, { "id", t.id }, { "partitions", t.partitions }, { "copies", t.replicas or 1 },
     { "min in sync", minimum(t) },
     { "retention", retention(t.retention_ms) },
     { "visibility", output.duration_ms(t.visibility_timeout_ms) }, { "in flight", t.max_in_flight_per_partition },

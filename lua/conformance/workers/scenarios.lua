@@ -6,6 +6,10 @@ local TITLES = { "Send heartbeats", "Work only under a lease", "Start each liste
   "Stop a shard, then release it", "Repeat a release", "Stop a shard that is no longer listed",
   "Register again after a 404", "Leave" }
 
+local function has_release(bytes)
+  return bytes:find('"released"%s*:%s*%[%s*{') ~= nil
+end
+
 local function stop(f, b)
   local status = b:stop()
   if status ~= 0 and status ~= 143 then
@@ -96,20 +100,33 @@ local scenarios = {
 
   { number = 4, name = "unstarted", about = "A shard is taken back before it has started", run = function(f)
     local owner, other = f:owner()
-    local heal = other:disturb{ mode = "lose", direction = "response" }
+    local heal, has_confirmed
+    -- A move waits for a heartbeat of its target, and a worker that gets no response sends no more of them. So the
+    -- target loses its responses only from the release on, which is still before veena grants it the shard.
+    function owner.on_request(bytes)
+      has_confirmed = has_confirmed or bytes:find("^POST %S*/heartbeat")
+      if not heal and has_release(bytes) then
+        heal = other:disturb{ mode = "lose", direction = "response" }
+      end
+    end
     f:move(other)
     f.world:wait("veena did not accept a move", function()
+      has_confirmed = false
       local problem = f:try_move(0, owner)
       return not problem, problem
     end)
-    heal()
+    f.world:wait(owner.id .. " sent no heartbeat", function() return has_confirmed end)
+    owner.on_request = nil
+    if heal then
+      heal()
+    end
     f:move(owner)
   end },
 
   { number = 5, name = "lost-release", about = "The request with a release is lost", run = function(f)
     local owner, other = f:owner()
     function owner.on_request(bytes)
-      if bytes:find('"released"%s*:%s*%[%s*{') then
+      if has_release(bytes) then
         owner.on_request = nil
         local heal = owner:disturb{ mode = "lose", direction = "request" }
         f.world:spawn(function()

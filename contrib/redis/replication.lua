@@ -17,15 +17,28 @@ local DRAIN_S, DRAIN_POLL_S = 5, 0.01
 
 local replication = {}
 
+-- The replicas that a primary lists in its INFO. One that has reconnected can appear twice.
+---@param info table
+---@return { addr: string, state: string, offset: integer }[]
+local function parse_replicas(info)
+  local replicas = {}
+  for i = 0, (tonumber(info.connected_slaves) or 0) - 1 do
+    local ip, port, state, offset = (info["slave" .. i] or ""):match("^ip=(.-),port=(%d+),state=(.-),offset=(%d+)")
+    if ip then
+      table.insert(replicas, { addr = ip .. ":" .. port, state = state, offset = math.tointeger(offset) })
+    end
+  end
+  return replicas
+end
+
 -- The offsets that the connected replicas have acknowledged.
 ---@param info table
 ---@return table<string, integer> offsets by address
 function replication.online(info)
   local online = {}
-  for i = 0, (tonumber(info.connected_slaves) or 0) - 1 do
-    local ip, port, offset = (info["slave" .. i] or ""):match("^ip=(.-),port=(%d+),state=online,offset=(%d+)")
-    if ip then
-      online[ip .. ":" .. port] = math.tointeger(offset)
+  for _, replica in ipairs(parse_replicas(info)) do
+    if replica.state == "online" then
+      online[replica.addr] = replica.offset
     end
   end
   return online
@@ -36,10 +49,9 @@ end
 ---@return table<string, boolean> by address
 function replication.copying(info)
   local copying = {}
-  for i = 0, (tonumber(info.connected_slaves) or 0) - 1 do
-    local ip, port, state, offset = (info["slave" .. i] or ""):match("^ip=(.-),port=(%d+),state=(.-),offset=(%d+)")
-    if ip and (state ~= "online" or offset == "0" and info.offset > 0) then
-      copying[ip .. ":" .. port] = true
+  for _, replica in ipairs(parse_replicas(info)) do
+    if replica.state ~= "online" or replica.offset == 0 and info.offset > 0 then
+      copying[replica.addr] = true
     end
   end
   return copying

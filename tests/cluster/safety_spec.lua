@@ -163,6 +163,8 @@ describe("a state that is behind its log", function()
 	-- confirms nothing; what it reads it says its true index of. F24 F25: health answers meanwhile.
 	harness.case("F30: leads, and confirms nothing until it has applied", { faults = true }, function(c)
 		local old, slow = c:leader(), c:follower()
+		-- A leader that applies nothing for a third of this time hands over, which apply_overdue_spec.lua tests.
+		old:patch("/v1/settings", { failover_after_s = 3600, dead_after_s = 3600 }, 200)
 		create(old, "a", 1, 5)
 		harness.eventually(5000, "it has them", function() return slow:get("/v1/topics/a-5").status == 200 end)
 		slow:faults { sync = "a" }

@@ -38,6 +38,7 @@ return {
 	{ "src/fsm/partitions/commands.c", "clang-analyzer-core.CallAndMessage", "only a loaded partition can be stale" },
 	{ "src/fsm/topics/topic_state.c", "-Wanalyzer-null-dereference", NEVER_NULL },
 	{ "src/fsm/topics/topic_state.c", "clang-analyzer-core.CallAndMessage", FILLED },
+	{ "src/fsm/workers/status.c", "-Wanalyzer-use-of-uninitialized-value", "fsm_get_run returns a whole struct" },
 	{ "src/http/wire.c", "clang-analyzer-core.UndefinedBinaryOperatorResult", "open_head sets the count, or fails", 2 },
 	{ "src/model/entry.c", "clang-analyzer-core.uninitialized.UndefReturn", FILLED },
 	{ "src/net/addr.c", "clang-analyzer-core.CallAndMessage", FILLED },

@@ -10,10 +10,12 @@ endef
 unit_lines = $(foreach p,$2,cmocka 300 $1/$(notdir $p) $3 $p$(newline))
 # $1 seconds, $2 scale, $3 optional options of busted
 spec_line = busted $1 policies/spec SCALE=$2 $(call LUA_PATHS,release) $(BUSTED) $3 $(SPECS)
-# $1 seconds, $2 scale, $3 specs, $4 optional options of busted, $5 an optional suffix of the name. Short specs mostly
-# wait, so they run beside the other suites, except for the one that saturates the machine. At full scale every spec
-# runs alone.
-cluster_lines = $(foreach f,$3,busted$(if $(filter full %/overload_spec.lua,$2 $f),!) $1 \
+# Cluster specs mostly wait, so they run side by side. At each scale, these run alone, because they saturate the machine
+# or depend on its speed.
+ALONE_short := overload
+ALONE_full := $(ALONE_short) backup release runbook space users watch
+# $1 seconds, $2 scale, $3 specs, $4 optional options of busted, $5 an optional suffix of the name
+cluster_lines = $(foreach f,$3,busted$(if $(filter $(ALONE_$2:%=tests/cluster/%_spec.lua),$f),!) $1 \
 	cluster/$(basename $(notdir $f))$5 SCALE=$2 RESPONSES=$(RESPONSES) \
 	$(call cluster_run,$(call variant_of,$f)) $4 $f$(newline))
 
@@ -100,20 +102,33 @@ endef
 
 plan_check-both = $(plan_check)$(newline)$(plan_check-extended)
 
+# At full scale, each case with one of these tags runs over a hundred scenarios, so it is a program of its own.
+CONFORMANCE_SPEC := tests/cluster/conformance_spec.lua
+CONFORMANCE_TAGS := broken go datanode redis
+# This one spends its time in `veena policy check`, so it runs with the policy specs and the linters.
+CHECKER_SPEC := tests/cluster/policy_tools_spec.lua
+
+# The analyzers and the models use the CPU that the clusters leave, so their time limits include that of the clusters.
 define plan_faults
 $(call spec_line,3600,full)
+$(call cluster_lines,3600,full,$(CHECKER_SPEC))
 $(plan_libraries)
 $(call plan_analysis,)
 $(journeys_line)
-exit! 3600 lint/analyze $(MAKE) -k -j$(JOBS) B=$(B) analyze
-exit! 3600 lint/cppcheck $(MAKE) B=$(B) lint-cppcheck
-counts! 3600 model/spin $(call model_run,full)
 counts! 14400 limp/matrix $(limp_full) -seed $$SEED
 exit! 1800 workers/jobs $(MAKE) B=$(B) jobs-test
 counts! 7200 simulator/sim FIRST=$${FIRST:-$$SEED} $(B)/sim/simulator full
-$(call cluster_lines,3600,full,$(CLUSTER_SPECS))
+wait $(JOBS)
+counts 10800 model/spin nice -n 19 $(call model_run,full)
+exit 10800 lint/analyze nice -n 19 $(MAKE) -k -j$(JOBS) B=$(B) analyze
+exit 10800 lint/cppcheck nice -n 19 $(MAKE) B=$(B) lint-cppcheck
+jobs 1
+$(foreach t,$(CONFORMANCE_TAGS),$(call cluster_lines,3600,full,$(CONFORMANCE_SPEC),--tags=$t,-$t))
+jobs $(BUSY_JOBS)
+$(call cluster_lines,3600,full,$(CONFORMANCE_SPEC),$(CONFORMANCE_TAGS:%=--exclude-tags=%))
+$(call cluster_lines,3600,full,$(filter-out $(CONFORMANCE_SPEC) $(CHECKER_SPEC),$(CLUSTER_SPECS)))
 $(foreach t,$(EARLIER_TREES),busted! 3600 cluster/from-$(notdir $t) $(call cluster_run,release,$t) $(RELEASE_SPECS)$(newline))
-$(foreach t,$(EARLIER_TREES) $(OLD_TREE),busted! 3600 cluster/compat-$(notdir $t) \
+$(foreach t,$(EARLIER_TREES) $(OLD_TREE),busted 3600 cluster/compat-$(notdir $t) \
 	$(call cluster_run,release,$t) tests/compat$(newline))
 wait $(BUSY_JOBS)
 $(call unit_lines,unit,$(call all_units_of,release))

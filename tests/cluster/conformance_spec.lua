@@ -59,8 +59,9 @@ local function count_processes(c)
 	return pgrep:read("n")
 end
 
+-- `make faults` runs each tagged case as a program of its own.
 describe("the conformance tester", function()
-	harness.case("passes the Go example", NO_CLUSTER, function(c)
+	harness.case("passes the Go example #go", NO_CLUSTER, function(c)
 		expect_pass(c, EXAMPLE, { "register", "shutdown", "marker", "new-epoch", "truncate", "accuse", "freeze",
 			"inventory", "old-servers" })
 	end)
@@ -78,18 +79,18 @@ describe("the conformance tester", function()
 		assert.matches("^b%d %a+$", harness.read(log))
 	end)
 
-	harness.case("passes the data node", NO_CLUSTER, function(c)
+	harness.case("passes the data node #datanode", NO_CLUSTER, function(c)
 		-- It has no reads, and its brokers do not connect to each other, so the full form skips some scenarios.
 		expect_pass(c, DATANODE, { "register", "shutdown", "marker", "new-epoch", "log-end", "move" },
 			harness.scaled(false, true))
 	end)
 
-	harness.case("passes the Redis driver", NO_CLUSTER, function(c)
+	harness.case("passes the Redis driver #redis", NO_CLUSTER, function(c)
 		expect_pass(c, "contrib/redis/conformance.lua", { "shutdown", "truncate" }, true,
 			os.getenv("NEW_REDIS") and { "REDIS_SERVER=" .. os.getenv("NEW_REDIS") })
 	end)
 
-	harness.case("catches a broken broker", NO_CLUSTER, function(c)
+	harness.case("catches a broken broker #broken", NO_CLUSTER, function(c)
 		local sample, running = { ["store a record once"] = true, ["acknowledge only under a lease"] = true,
 			["freeze the source"] = true }, {}
 		local rule_of, first, missed = {}, {}, {}

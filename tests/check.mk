@@ -13,7 +13,7 @@ spec_line = busted $1 policies/spec SCALE=$2 $(call LUA_PATHS,release) $(BUSTED)
 # Cluster specs mostly wait, so they run side by side. At each scale, these run alone, because they saturate the machine
 # or depend on its speed.
 ALONE_short := overload
-ALONE_full := $(ALONE_short) backup release runbook space users watch
+ALONE_full := $(ALONE_short) backup release runbook space threads users watch
 # $1 seconds, $2 scale, $3 specs, $4 optional options of busted, $5 an optional suffix of the name
 cluster_lines = $(foreach f,$3,busted$(if $(filter $(ALONE_$2:%=tests/cluster/%_spec.lua),$f),!) $1 \
 	cluster/$(basename $(notdir $f))$5 SCALE=$2 RESPONSES=$(RESPONSES) \

@@ -143,8 +143,8 @@ return {
 		"@ && !(BROKEN && j.role == roleFollow && j.owner == c.termOf(p).owner)" },
 	{ "mixed-gaps", "start over after each compacted", STUCK, WATCH, "if stream.Err() == nil {",
 		"if i := c.index.Load(); BROKEN && c.mustList && i > 0 && cached(i) != i { c.mustList = false }; @" },
-	{ "silent-watch", "reopen a silent watch", "did not reopen", "client/client.go", "err = handle(event)",
-		"@; if BROKEN { continue }" },
+	{ "silent-watch", "reopen a silent watch", "did not reopen", "client/client.go", "r.timer.Reset(r.limit)",
+		"if !BROKEN { @ }" },
 	{ "hung-follower", "finish a fetch before leading", "before its last write",
 		JOBS, "return false, j.m.broker.Fetch(ctx, j.source())",
 		"if done := make(chan error, 1); BROKEN { go func() { done <- j.m.broker.Fetch(ctx, j.source()) }(); " ..

@@ -13,7 +13,7 @@ static struct ledger {
 	 */
 	broker_set was_incomplete;
 	broker_set reported; /* The cluster has their log ends, from their current sessions, for its next election. */
-	broker_set unheard;  /* The operator released the partition without their reports, and it is not placed yet. */
+	broker_set unheard;  /* The operator started the partition without their reports, and it is not placed yet. */
 	/* The last permitted loss: its step, and the last record that any broker had accepted by then. */
 	uint64_t loss_step;
 	uint32_t loss_record_id;
@@ -389,14 +389,17 @@ static bool is_forced_to_resume(int p, const struct entry_effects *e)
 	       ledgers[p].incomparable;
 }
 
-/* If a partition has no replica left and no reported log, `release` names no leader. A later entry places it. */
-static void note_unplaced_release(const struct assignment_state *was, int p, const struct entry_effects *e)
+/* An operator can start a partition that a later entry places: by a `release` that finds no replica and no reported
+ * log, or by growing a topic. The records of a broker that has not reported by then become stranded. */
+static void note_unplaced_start(const struct assignment_state *was, int p, const struct entry_effects *e)
 {
 	const struct assignment_state *a = &fleet.metadata->partitions[p];
 	if (!a->exists || a->held)
 		ledgers[p].unheard = 0;
 	else if (was->held && !assigned_brokers(a) && is_forced_to_resume(p, e))
 		ledgers[p].unheard = find_unreported(e->call->sent_us);
+	else if (!was->exists && ledgers[p].suspended && is_request(e, SVC_TOPIC_ALTER))
+		ledgers[p].unheard = find_unreported(w.now_us);
 }
 
 /* Before protocol_3, unreplicated records have no epoch. If they follow replicated ones, a broker reports the epoch of
@@ -584,7 +587,7 @@ void ledger_on_entry(const struct metadata *before, const struct metadata *now, 
 		note_deletion(before, p, e);
 		ledgers[p].suspended |= a->held;
 		note_rehold(was, p, e);
-		note_unplaced_release(was, p, e);
+		note_unplaced_start(was, p, e);
 		if (!ledgers[p].suspended && find_takeover_source(p) != NOBODY) {
 			/* No election can lose a record here, because the new leader reads every replica. */
 			if (e->accepts_loss && ((was->replicas | was->former) & ~(a->replicas | a->former)))

@@ -200,6 +200,33 @@ static void test_a_missing_log_shows_which_records_are_at_risk(void **state)
 	assert_int_equal(count, 1);
 }
 
+static void test_a_late_log_of_a_partition_that_was_added_again_is_adopted(void **state)
+{
+	struct rig *r = *state;
+	const struct cmd_topic_update_if grow = { .topic = topic_of("t", ID, 2), .expect_id = S(ID) };
+	const struct log_epoch epoch = { .epoch = 1 };
+	const struct inventory_item late = { S("t"), S(ID), 1, 1, 2, .epochs = { &epoch, 1 } };
+	create(r, 1);
+	restore(r);
+	register_broker(r, "b1", BROKER_PROTOCOL_3);
+	send_inventory(r, "b1", 1, 5);
+	resolve(r, NULL);
+	assert_int_equal(rig_do(r, CMD_TOPIC_UPDATE_IF, &grow), 0);
+	assert_int_equal(do_place(r, "t", ID, 1, "b1"), 0);
+
+	register_broker(r, "b2", BROKER_PROTOCOL_3);
+	assert_int_equal(send_item(r, "b2", late), 0);
+	complete_at(r, "b2", r->index);
+	assert_true(fsm_recovery_protects_log(rig_read(r), S("t"), 1, S("b2")));
+
+	resolve_with(r, (struct reconcile_options){ 0 }, "diverged");
+	assert_int_equal(send_item(r, "b2", late), 0);
+	complete_at(r, "b2", r->index);
+	send_inventory(r, "b1", 1, 5);
+	resolve(r, NULL);
+	assert_string_equal(assignment(r, "t", 1), "b2:");
+}
+
 static void test_a_silent_leader_keeps_its_lease_and_its_log(void **state)
 {
 	struct rig *r = *state;
@@ -248,6 +275,7 @@ int main(void)
 		MIGRATED_CASE(test_a_second_late_broker_keeps_its_replica),
 		MIGRATED_CASE(test_a_second_late_broker_that_fails_is_not_awaited),
 		MIGRATED_CASE(test_a_missing_log_shows_which_records_are_at_risk),
+		MIGRATED_CASE(test_a_late_log_of_a_partition_that_was_added_again_is_adopted),
 		MIGRATED_CASE(test_a_silent_leader_keeps_its_lease_and_its_log),
 		MIGRATED_CASE(test_a_rehold_of_another_version_is_refused),
 		MIGRATED_CASE(test_older_brokers_are_not_held_again),

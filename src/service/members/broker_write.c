@@ -166,8 +166,9 @@ static enum svc_verdict plan_registration(struct svc_task *t, struct store_txn *
 	if (v != SVC_VERDICT_OK)
 		return v;
 	/* A repeated request must not bring back a loss that an operator has accepted since. */
-	*rc =
-	    svc_losses_select(t, txn, member.id, is_running ? (struct record_list){ 0 } : body->lost_logs, &w->losses);
+	const struct record_list none = { 0 };
+
+	*rc = svc_losses_select(t, txn, member.id, is_running ? none : body->lost_logs, &w->losses);
 	return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;
 }
 

@@ -108,7 +108,8 @@ static void raise_losses(struct store_txn *txn, svc_alarm_fn *fn, void *arg)
 		           STR_ARG(first.topic), first.partition, STR_ARG(member));
 		if (others)
 			buf_printf(&text, " (and %zu other partition%s)", others, others == 1 ? "" : "s");
-		buf_printf(&text, "; once you have dealt with that, run `veena topics accept-loss " STR_FMT "`",
+		buf_printf(&text,
+		           "; copy any old log from a former broker, then run `veena topics accept-loss " STR_FMT "`",
 		           STR_ARG(first.topic));
 		fn(arg, SVC_ALARM_RECORDS_LOST, buf_cstr(&text), 0);
 	}

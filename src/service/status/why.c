@@ -477,8 +477,8 @@ static void explain_loss(struct why *y)
 	         "the only complete replica, on " STR_FMT ", has lost records, and their offsets may be used again",
 	         STR_ARG(y->lost_on));
 	snprintf(y->next, sizeof(y->next),
-	         "save any old log on a former broker before a move overwrites it, "
-	         "then run `veena topics accept-loss " STR_FMT "/%" PRIu32 "`",
+	         "copy the records from a former broker or a backup if you can, "
+	         "then run `veena topics accept-loss " STR_FMT "/%" PRIu32 "`; a move back overwrites the old log",
 	         STR_ARG(y->topic->name), y->partition);
 }
 

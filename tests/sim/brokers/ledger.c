@@ -396,7 +396,7 @@ static void note_unplaced_start(const struct assignment_state *was, int p, const
 	const struct assignment_state *a = &fleet.metadata->partitions[p];
 	if (!a->exists || a->held)
 		ledgers[p].unheard = 0;
-	else if (was->held && !assigned_brokers(a) && is_forced_to_resume(p, e))
+	else if ((was->held || !was->exists) && !assigned_brokers(a) && is_forced_to_resume(p, e))
 		ledgers[p].unheard = find_unreported(e->call->sent_us);
 	else if (!was->exists && ledgers[p].suspended && is_request(e, SVC_TOPIC_ALTER))
 		ledgers[p].unheard = find_unreported(w.now_us);
@@ -461,6 +461,14 @@ static bool is_placed_before_report(int p, int leader)
 	return now->recovery && !was->held && !assigned_brokers(was) && set_has(find_unreported(w.now_us), leader);
 }
 
+/* A rehold waits only for the replicas, and for brokers that have reported a log. The cluster does not know of a copy
+ * that an aborted move left on a broker after its inventory. */
+static broker_set find_compared(int p)
+{
+	const struct ledger *l = &ledgers[p];
+	return l->rehold_step ? l->reported | fleet.metadata->previous->partitions[p].replicas : all_brokers();
+}
+
 static void check_resumption(int p, const struct entry_effects *e)
 {
 	struct ledger *l = &ledgers[p];
@@ -478,7 +486,7 @@ static void check_resumption(int p, const struct entry_effects *e)
 		accept_loss(p, intact, "the operator resumed it without all reports");
 		write_off(p, fleet.metadata->members, "the operator resumed it without all reports");
 	} else if (!holders) {
-		check_best_remaining(p, leader, awaited);
+		check_best_remaining(p, leader, awaited & find_compared(p));
 		accept_loss(p, intact, "every replica lost data or was given up");
 	} else if (is_unstamped_fork(p, leader, holders)) {
 		accept_loss(p, intact, "the logs forked in records that an older broker did not stamp");

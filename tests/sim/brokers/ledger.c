@@ -13,6 +13,7 @@ static struct ledger {
 	 */
 	broker_set was_incomplete;
 	broker_set reported; /* The cluster has their log ends, from their current sessions, for its next election. */
+	broker_set known;    /* They have reported a log since the restore, or were assigned at a rehold. */
 	broker_set unheard;  /* The operator started the partition without their reports, and it is not placed yet. */
 	/* The last permitted loss: its step, and the last record that any broker had accepted by then. */
 	uint64_t loss_step;
@@ -364,7 +365,7 @@ void ledger_on_disaster(void)
 	for (int p = 0; p < fleet.partition_count; p++) {
 		ledgers[p].suspended = true;
 		ledgers[p].rehold_step = 0;
-		ledgers[p].unheard = 0;
+		ledgers[p].unheard = ledgers[p].known = 0;
 	}
 }
 
@@ -436,6 +437,7 @@ static void note_rehold(const struct assignment_state *was, int p, const struct 
 		return;
 	world_trace("%s is held again", partition_name(p));
 	ledgers[p].rehold_step = fleet.metadata->step;
+	ledgers[p].known |= assigned_brokers(was);
 	ledgers[p].is_log_chosen = body_field(e->call->request.body, "leader").len > 0;
 }
 
@@ -462,11 +464,17 @@ static bool is_placed_before_report(int p, int leader)
 }
 
 /* A rehold waits only for the replicas, and for brokers that have reported a log. The cluster does not know of a copy
- * that an aborted move left on a broker after its inventory. */
-static broker_set find_compared(int p)
+ * that an aborted move left on a broker after its inventory. Such a copy need not win, but must stay on its disk. */
+static void check_best_known(int p, int leader, broker_set awaited)
 {
 	const struct ledger *l = &ledgers[p];
-	return l->rehold_step ? l->reported | fleet.metadata->previous->partitions[p].replicas : all_brokers();
+	const broker_set unknown = l->rehold_step ? awaited & ~l->known : 0;
+	uint32_t most = 0;
+	check_best_remaining(p, leader, awaited & ~unknown);
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has(unknown & ~l->damaged, i) && ledger_count_stored(i, p) > most)
+			most = ledger_count_stored(i, p);
+	strand(p, &l->acked, ledger_count_stored(leader, p), most);
 }
 
 static void check_resumption(int p, const struct entry_effects *e)
@@ -486,7 +494,7 @@ static void check_resumption(int p, const struct entry_effects *e)
 		accept_loss(p, intact, "the operator resumed it without all reports");
 		write_off(p, fleet.metadata->members, "the operator resumed it without all reports");
 	} else if (!holders) {
-		check_best_remaining(p, leader, awaited & find_compared(p));
+		check_best_known(p, leader, awaited);
 		accept_loss(p, intact, "every replica lost data or was given up");
 	} else if (is_unstamped_fork(p, leader, holders)) {
 		accept_loss(p, intact, "the logs forked in records that an older broker did not stamp");
@@ -576,6 +584,7 @@ static void note_log_report(const struct assignment_state *was, int p, const str
 	buf_putc(&item, ',');
 	if (str_contains(e->call->request.body, buf_cstr(&item)))
 		l->reported |= set_of(e->call->from->number);
+	l->known |= l->reported;
 	buf_fini(&item);
 }
 

@@ -187,6 +187,9 @@ static void await_service(void)
 static void run(void)
 {
 	await_service();
+	/* A new worker that gives a shard up with an error is a last resort for 5 minutes, and may stay unready for
+	 * that long. So this fault must not occur while await_service requires every worker to be ready. */
+	crew.releases_with_errors = true;
 	crew.late_one_in = world_draw(2) ? 8 + world_draw(30) : 0;
 	crew.loss_one_in = world_draw(2) ? 8 + world_draw(40) : 0;
 	interfere(150 * MS + world_draw(600 * MS), 0, NULL);

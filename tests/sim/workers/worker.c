@@ -242,7 +242,7 @@ static bool list_releases(struct worker *k, struct buf *body, bool *has_shards)
 			continue;
 		*has_shards = true;
 		if (!s->is_released && ((s->stops_us && w.now_us >= s->stops_us) || happens(300))) {
-			s->has_failed = !s->stops_us && world_draw(2);
+			s->has_failed = !s->stops_us && world_draw(2) && crew.releases_with_errors;
 			s->is_released = has_news = true;
 		}
 		if (s->is_released)

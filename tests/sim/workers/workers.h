@@ -44,6 +44,7 @@ extern struct crew {
 	struct worker workers[WORKERS_MAX];
 	int count;
 	uint64_t late_one_in, loss_one_in, timeline;
+	bool releases_with_errors;
 	raft_index applied;                  /* the highest on any server */
 	uint64_t tokens[TOPICS][SHARDS_MAX]; /* the highest that was held under a valid lease */
 	const struct worker *owners[TOPICS][SHARDS_MAX];

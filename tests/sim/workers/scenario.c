@@ -217,9 +217,9 @@ static int apply(struct fsm *f, const struct entry *entries, size_t count, struc
 }
 
 static const struct sim_known_fault faults[] = {
-	{ "target-starts-early", 1 },     { "release-ignores-token", 40 }, { "delete-forgets-leases", 1 },
-	{ "restore-forgets-leases", 20 }, { "shard-tokens-restart", 1 },   { "worker-lease-ignored", 3 },
-	{ "handover-skips-target", 1 },   { "target-misses-wakeup", 2 },
+	{ "target-starts-early", 1 },    { "release-ignores-token", 40 }, { "delete-forgets-leases", 1 },
+	{ "restore-forgets-leases", 4 }, { "shard-tokens-restart", 1 },   { "worker-lease-ignored", 1 },
+	{ "handover-skips-target", 1 },  { "target-misses-wakeup", 2 },
 };
 
 const struct sim_scenario workers_scenario = {

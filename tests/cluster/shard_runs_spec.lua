@@ -242,6 +242,28 @@ describe("shards", function()
 		end)
 	end)
 
+	harness.case("of a small topic that has failed on a new worker are named, with a way to retry", CLUSTER, function(c)
+		local node, fleet, sh = begin(c, 1)
+		node:post("/v1/topics", { name = "jobs-2", partitions = 1, stateless = true }, 201)
+		local new = fleet:add({ "jobs", "jobs-2" }, nil, REPORTING)
+		await_shards(fleet, new, 2)
+		new:report("running", { new.running["jobs/0"] })
+		new:report("failed", { new.running["jobs-2/0"] })
+		assert.equal("its first shards have failed to start", new.unready_reason)
+		local old = fleet:add{ "jobs", "jobs-2" }
+		new:release("jobs-2/0", "exit status 1")
+		await_shards(fleet, old, 1)
+		await_rebalance(node, fleet)
+		assert.is_false(new.ready)
+		assert.matches("its last shard of jobs%-2 has failed; .* restart the worker or move a shard", new.unready_reason)
+		sh:ok("veena members", new.id .. " is not ready: " .. new.unready_reason)
+
+		sh:ok("veena moves set jobs-2/0 " .. new.id)
+		await_shards(fleet, new, 2)
+		new:report("running")
+		assert.is_true(new.ready)
+	end)
+
 	harness.case("leave a spare ready, but not a worker of a missing topic", CLUSTER, function(c)
 		local node, fleet, sh = begin(c, 1)
 		local first, mistyped = fleet:add(JOBS), fleet:add{ "jobz" }

@@ -3,6 +3,8 @@
  *   x_state   "worker_status" \0 id -> struct fsm_worker as MessagePack */
 #include "fsm/workers/status.h"
 
+#include <stdio.h>
+
 #include "fsm/members/members_internal.h"
 #include "fsm/workers/workers_internal.h"
 
@@ -146,11 +148,41 @@ static const char *find_unready_reason(struct store_txn *txn, const struct fsm_m
 	return "it waits for its first shards";
 }
 
-void fsm_write_readiness(struct json_writer *w, struct store_txn *txn, const struct fsm_member_extra *x)
+static bool has_or_awaits_shard(struct store_txn *txn, struct str id, struct str topic)
 {
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	bool found = false;
+	for (int rc = fsm_held_open(&it, txn, id, NULL); rc == 0 && !found && fsm_place_next(&it, &at) == 0;)
+		found = str_eq(at.topic, topic);
+	fsm_place_close(&it);
+	return found;
+}
+
+/* Find a topic that keeps the worker unready, and of which it has no shard left to try. If the topic has fewer shards
+ * than workers, the rebalance may never send another, so the operator has to know. */
+static bool find_abandoned_topic(struct store_txn *txn, struct str id, struct str topics, struct str *out)
+{
+	while (fsm_names_next(&topics, out))
+		if (has_only_failed(txn, id, *out) && !has_or_awaits_shard(txn, id, *out))
+			return true;
+	return false;
+}
+
+void fsm_write_readiness(struct json_writer *w, struct store_txn *txn, struct str id, const struct fsm_member_extra *x)
+{
+	char advice[TOPIC_STORED_NAME_MAX + 160];
+	struct str topic;
 	if (x->worker.readiness == FSM_WORKER_UNKNOWN)
 		return;
 	const char *reason = find_unready_reason(txn, x);
+	if (x->worker.readiness == FSM_WORKER_FAILING && find_abandoned_topic(txn, id, x->topics, &topic)) {
+		(void)snprintf(advice, sizeof(advice),
+		               "its last shard of " STR_FMT " has failed; once the cause is fixed, restart the worker "
+		               "or move a shard of that topic to it",
+		               STR_ARG(topic));
+		reason = advice;
+	}
 	json_field_bool(w, "ready", !reason);
 	if (reason)
 		json_field_cstr(w, "unready_reason", reason);

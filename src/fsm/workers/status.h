@@ -37,6 +37,6 @@ bool fsm_shard_fails_on_proven(struct store_txn *txn, const struct fsm_shard_fau
 struct fsm_member_extra;
 /* Write the fields "ready" and "unready_reason" of an open JSON object, if the member is a worker and they are known.
  */
-void fsm_write_readiness(struct json_writer *w, struct store_txn *txn, const struct fsm_member_extra *x);
+void fsm_write_readiness(struct json_writer *w, struct store_txn *txn, struct str id, const struct fsm_member_extra *x);
 
 #endif /* FSM_WORKERS_STATUS_H */

@@ -250,7 +250,7 @@ static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a
 	from = a->body.len;
 	json_field_u64(&w, "replicas", fsm_member_replicas(&x->counts));
 	json_field_u64(&w, "inbound_moves", counts.coming);
-	fsm_write_readiness(&w, txn, x);
+	fsm_write_readiness(&w, txn, m->id, x);
 	int rc = put_blocked(s, txn, m, &w);
 
 	if (rc == 0 && is_stored)

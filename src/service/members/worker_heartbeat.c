@@ -240,6 +240,7 @@ static uint64_t response_version(struct store_txn *txn, const struct heartbeat *
  * had its lease renewed, and keeps what it owns now for that long. */
 static void heartbeat_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
+	const struct heartbeat *h = t->data;
 	struct json_writer w = { .out = &a->body };
 	struct fsm_member_extra x;
 	struct store_txn *txn;
@@ -248,9 +249,9 @@ static void heartbeat_answer(struct svc_task *t, raft_index index, struct svc_an
 
 	if (rc == 0) {
 		json_begin_object(&w);
-		json_field_u64(&w, "version", response_version(txn, t->data, &x));
-		svc_worker_put_terms(&w, &((const struct heartbeat *)t->data)->terms);
-		fsm_write_readiness(&w, txn, &x);
+		json_field_u64(&w, "version", response_version(txn, h, &x));
+		svc_worker_put_terms(&w, &h->terms);
+		fsm_write_readiness(&w, txn, h->status.id, &x);
 		rc = put_shards(t, txn, &w);
 		json_end_object(&w);
 	}

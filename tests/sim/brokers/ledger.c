@@ -464,7 +464,8 @@ static bool is_placed_before_report(int p, int leader)
 }
 
 /* A rehold waits only for the replicas, and for brokers that have reported a log. The cluster does not know of a copy
- * that an aborted move left on a broker after its inventory. Such a copy need not win, but must stay on its disk. */
+ * that an aborted move left on a broker after its inventory. Such a copy need not win. But records that the leader
+ * lacks must stay on some disk, whoever has them. */
 static void check_best_known(int p, int leader, broker_set awaited)
 {
 	const struct ledger *l = &ledgers[p];
@@ -472,7 +473,7 @@ static void check_best_known(int p, int leader, broker_set awaited)
 	uint32_t most = 0;
 	check_best_remaining(p, leader, awaited & ~unknown);
 	for (int i = 0; i < fleet.count; i++)
-		if (set_has(unknown & ~l->damaged, i) && ledger_count_stored(i, p) > most)
+		if (!set_has(l->damaged | written_off, i) && ledger_count_stored(i, p) > most)
 			most = ledger_count_stored(i, p);
 	strand(p, &l->acked, ledger_count_stored(leader, p), most);
 }
@@ -490,6 +491,9 @@ static void check_resumption(int p, const struct entry_effects *e)
 	const int leader = __builtin_ctz(intact);
 	if (l->rehold_step && holders) {
 		check_end_of_rehold(p, leader, e);
+	} else if (l->rehold_step && is_request(e, SVC_RECOVERY_RELEASE) && is_forced_to_resume(p, e)) {
+		check_best_known(p, leader, 0);
+		accept_loss(p, intact, "every replica lost data or was given up");
 	} else if (is_forced_to_resume(p, e)) {
 		accept_loss(p, intact, "the operator resumed it without all reports");
 		write_off(p, fleet.metadata->members, "the operator resumed it without all reports");

@@ -226,6 +226,25 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			eventually("the deletion is confirmed", function() return confirm().holds == false end)
 		end)
 
+		harness.case("is not rebalanced onto its old logs until the loss is accepted", CLUSTER, function(c)
+			local f, topics = begin(c, is_go, 1), { "t", "u", "v", "w" }
+			local function owned_by(id) return f.node:get("/v1/cluster/members/" .. id, 200).json.owned_partitions end
+			for _, topic in ipairs(topics) do f:create(topic, "b1") end
+			f:start("b2")
+			for _, topic in ipairs(topics) do f.sh:ok(("veena moves set %s/0 b2"):format(topic)) end
+			eventually("the moves complete", function() return owned_by("b2") == 4 end)
+			for _, topic in ipairs(topics) do f:write(topic, "b2") end
+			f:stop("b2")
+			for _, topic in ipairs(topics) do assert(os.remove(f:path("b2", topic))) end
+			f:start("b2")
+			f:wait_health("%(and 3 other partitions%).*accept%-loss t/0")
+			f.sh:ok("veena control resume rebalance")
+			eventually("a move is refused", function() return f.node:log():find("move.refused[^\n]*records_lost") end)
+			assert.same({ 0, 0 }, { owned_by("b1"), f.node:get("/v1/summary", 200).json.moving })
+			for _, topic in ipairs(topics) do f.sh:ok("veena topics accept-loss " .. topic) end
+			eventually("the rebalance goes on", function() return owned_by("b1") == 2 end)
+		end)
+
 		harness.case("shows an only copy that is missing or empty after a crash", CLUSTER, function(c)
 			local f = begin(c, is_go, 1)
 			f.ids.unused = f.node:post("/v1/topics", { name = "unused", partitions = 1, replicas = 1 }, 201).json.id

@@ -10,6 +10,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/facts.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/losses.h"
 #include "fsm/topics/topics.h"
 #include "fsm/workers/workers.h"
 #include "model/records.h"
@@ -162,6 +163,16 @@ static int judge_copies(const struct cluster_view *v, struct arena *a, struct pl
 	return 0;
 }
 
+/* The last copy of lost records may be an old log on the target, which the move would overwrite. Repairs and drains go
+ * on, because the records written since the loss depend on them. */
+static bool must_await_accepted_loss(const struct cluster_view *v, const struct plan_intent *in)
+{
+	const struct fsm_member *source = fsm_members_find(v->members, in->replicated ? in->from : in->owner);
+	struct str lost_on;
+	return in->to.len > 0 && source && source->alive && !source->draining &&
+	       fsm_get_loss(v->txn, in->topic, (uint32_t)in->partition, &lost_on);
+}
+
 static int plan_validate(const struct cluster_view *v, struct arena *a, struct plan_result *plan)
 {
 	const char *hold = plan->count ? view_check_hold(v) : NULL;
@@ -188,6 +199,8 @@ static int plan_validate(const struct cluster_view *v, struct arena *a, struct p
 		} else if (in->to.len &&
 		           fsm_recovery_protects_log(v->txn, in->topic, (uint32_t)in->partition, in->to)) {
 			in->refused = "recovery_hold";
+		} else if (must_await_accepted_loss(v, in)) {
+			in->refused = "records_lost";
 		} else if (in->replicated) {
 			rc = judge_copies(v, a, in, in->leader.len ? &transfers : &budget);
 			if (rc)

@@ -109,8 +109,9 @@ static void raise_losses(struct store_txn *txn, svc_alarm_fn *fn, void *arg)
 		if (others)
 			buf_printf(&text, " (and %zu other partition%s)", others, others == 1 ? "" : "s");
 		buf_printf(&text,
-		           "; copy any old log from a former broker, then run `veena topics accept-loss " STR_FMT "`",
-		           STR_ARG(first.topic));
+		           "; copy any old log from a former broker, then run `veena topics accept-loss " STR_FMT
+		           "/%u`",
+		           STR_ARG(first.topic), first.partition);
 		fn(arg, SVC_ALARM_RECORDS_LOST, buf_cstr(&text), 0);
 	}
 	fsm_place_close(&it);

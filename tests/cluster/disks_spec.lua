@@ -18,7 +18,7 @@ end
 local Fleet = {}
 Fleet.__index = Fleet
 
-function Fleet:start(id)
+function Fleet:start(id, flag)
 	local url = "http://127.0.0.1:" .. self.node.http_port
 	local argv = { VEENA, "--url", url, "run", "contrib/datanode/datanode.lua", "--id", id, "--root", self.root }
 	if self.is_go then -- The server's port is free on every other loopback address.
@@ -26,6 +26,7 @@ function Fleet:start(id)
 			"--url", url, "--listen", ("127.0.1.%s:%d"):format(id:sub(2), self.node.http_port) }
 	end
 	if id == self.node.id then table.insert(argv, "--beside") end
+	argv[#argv + 1] = flag
 	argv.out = ("%s/%s.out"):format(self.c.dir, id)
 	os.remove(argv.out)
 	self.pids[id] = self.c:spawn(argv)
@@ -226,25 +227,6 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			eventually("the deletion is confirmed", function() return confirm().holds == false end)
 		end)
 
-		harness.case("is not rebalanced onto its old logs until the loss is accepted", CLUSTER, function(c)
-			local f, topics = begin(c, is_go, 1), { "t", "u", "v", "w" }
-			local function owned_by(id) return f.node:get("/v1/cluster/members/" .. id, 200).json.owned_partitions end
-			for _, topic in ipairs(topics) do f:create(topic, "b1") end
-			f:start("b2")
-			for _, topic in ipairs(topics) do f.sh:ok(("veena moves set %s/0 b2"):format(topic)) end
-			eventually("the moves complete", function() return owned_by("b2") == 4 end)
-			for _, topic in ipairs(topics) do f:write(topic, "b2") end
-			f:stop("b2")
-			for _, topic in ipairs(topics) do assert(os.remove(f:path("b2", topic))) end
-			f:start("b2")
-			f:wait_health("%(and 3 other partitions%).*accept%-loss t/0")
-			f.sh:ok("veena control resume rebalance")
-			eventually("a move is refused", function() return f.node:log():find("move.refused[^\n]*records_lost") end)
-			assert.same({ 0, 0 }, { owned_by("b1"), f.node:get("/v1/summary", 200).json.moving })
-			for _, topic in ipairs(topics) do f.sh:ok("veena topics accept-loss " .. topic) end
-			eventually("the rebalance goes on", function() return owned_by("b1") == 2 end)
-		end)
-
 		harness.case("shows an only copy that is missing or empty after a crash", CLUSTER, function(c)
 			local f = begin(c, is_go, 1)
 			f.ids.unused = f.node:post("/v1/topics", { name = "unused", partitions = 1, replicas = 1 }, 201).json.id
@@ -342,6 +324,33 @@ describe("a replicated partition", function()
 		f:start("b1")
 		f:wait_health("t/0, on b1, has lost records")
 	end)
+end)
+
+describe("partitions with lost records", function()
+	for _, event in ipairs {
+		{ name = "the loss is accepted", moves = 2, command = "for t in t u v w; do veena topics accept-loss $t; done" },
+		{ name = "their broker is drained", moves = 4, command = "veena --yes decommission b2" },
+		{ name = "their broker leaves their pool", moves = 4, command = "veena --yes settings set pool_tag=pool" },
+	} do
+		harness.case("stay away from their old logs until " .. event.name, CLUSTER, function(c)
+			local f, topics = begin(c, true, 1), { "t", "u", "v", "w" }
+			local function owned_by(id) return f.node:get("/v1/cluster/members/" .. id, 200).json.owned_partitions end
+			for _, topic in ipairs(topics) do f:create(topic, "b1") end
+			f:start("b2")
+			for _, topic in ipairs(topics) do f.sh:ok(("veena moves set %s/0 b2"):format(topic)) end
+			eventually("the moves complete", function() return owned_by("b2") == 4 end)
+			for _, topic in ipairs(topics) do f:write(topic, "b2") end
+			f:stop("b2")
+			for _, topic in ipairs(topics) do assert(os.remove(f:path("b2", topic))) end
+			f:start("b2", "--tag=pool=other")
+			f:wait_health("%(and 3 other partitions%).*accept%-loss t/0")
+			f.sh:ok("veena control resume rebalance")
+			eventually("a move is refused", function() return f.node:log():find("move.refused[^\n]*records_lost") end)
+			assert.same({ 0, 0 }, { owned_by("b1"), f.node:get("/v1/summary", 200).json.moving })
+			f.sh:ok(event.command)
+			eventually("the rebalance goes on", function() return owned_by("b1") == event.moves end)
+		end)
+	end
 end)
 
 describe("an owner that discards its log", function()

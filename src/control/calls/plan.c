@@ -164,11 +164,14 @@ static int judge_copies(const struct cluster_view *v, struct arena *a, struct pl
 }
 
 /* The last copy of lost records may be an old log on the target, which the move would overwrite. Repairs and drains go
- * on, because the records written since the loss depend on them. */
+ * on, because the records written since the loss depend on them. So do moves into a pool: they are planned first, so
+ * refused ones would take every move slot from the repairs. */
 static bool must_await_accepted_loss(const struct cluster_view *v, const struct plan_intent *in)
 {
 	const struct fsm_member *source = fsm_members_find(v->members, in->replicated ? in->from : in->owner);
 	struct str lost_on;
+	if (str_is(in->goal, "repair") || str_is(in->goal, "pool"))
+		return false;
 	return in->to.len > 0 && source && source->alive && !source->draining &&
 	       fsm_get_loss(v->txn, in->topic, (uint32_t)in->partition, &lost_on);
 }

@@ -57,16 +57,37 @@ end
 
 -- ---- A slow broker is set aside ----
 
--- Returns whether most of these members or replicas are slow, or are already set aside.
-local function are_most_slow(cluster, suspects, list)
+local PARTITIONS_TO_CHECK = 100
+
+-- Returns whether most of these replicas are slow. Those that are already set aside count only `with_set_aside`.
+local function are_most_slow(cluster, suspects, replicas, with_set_aside)
   local count = 0
-  for _, item in ipairs(list) do
-    local evidence = suspects[item.id]
-    if evidence and (evidence.set_aside.active or evidence.slow and evidence.slow.for_s >= period_s(cluster) / 4) then
+  for _, replica in ipairs(replicas) do
+    local evidence = suspects[replica.id]
+    if evidence and evidence.set_aside.active then
+      count = count + (with_set_aside and 1 or 0)
+    elseif evidence and evidence.slow and evidence.slow.for_s >= period_s(cluster) / 4 then
       count = count + 1
     end
   end
-  return count > #list / 2
+  return count > #replicas / 2
+end
+
+-- The evidence names only the partition with the longest wait. If that one has lost a replica to another slow broker,
+-- the member's other partitions may still be better off without the member.
+local function has_partition_to_relieve(cluster, suspects, member)
+  local checked = 0
+  for assignment in cluster:copies(member.id) do
+    local replicas = assignment.replicas or {}
+    if #replicas > 2 and not are_most_slow(cluster, suspects, replicas, true) then
+      return true
+    end
+    checked = checked + 1
+    if checked == PARTITIONS_TO_CHECK then
+      break
+    end
+  end
+  return false
 end
 
 local function replicas_of(cluster, slow)
@@ -103,7 +124,9 @@ local function why_futile(cluster, member, evidence)
       return "the load came with the leaderships of " .. id
     end
   end
-  if are_most_slow(cluster, suspects, replicas_of(cluster, evidence.slow)) then
+  local waiting = replicas_of(cluster, evidence.slow)
+  if are_most_slow(cluster, suspects, waiting, false)
+    or are_most_slow(cluster, suspects, waiting, true) and not has_partition_to_relieve(cluster, suspects, member) then
     return "too few other replicas are faster"
   end
 end
@@ -125,10 +148,11 @@ local function review_slow(cluster, member, evidence, limits, verdict)
   }
 end
 
--- A broker that was set aside in vain returns at once, since its partitions are safer with it.
+-- A broker that was set aside in vain returns at once, since its partitions are safer with it. Waits for another broker
+-- that is set aside do not show that: it was found slow on its own evidence.
 local function review_set_aside(cluster, member, evidence, verdict)
   for id, other in pairs(cluster:evidence()) do
-    if id ~= member.id and other.slow and other.slow.for_s >= period_s(cluster)
+    if not other.set_aside.active and other.slow and other.slow.for_s >= period_s(cluster)
       and has_moved_from(cluster, other.slow, member.id, evidence.set_aside) then
       verdict.set_aside = { for_s = 0, reason = ("writes now wait for %s instead"):format(id) }
     end

@@ -121,6 +121,30 @@ describe("a slow broker", function()
     assert.same({}, veena.timeline(off, fleet(3)):slow("b2"):advance(30).report.verdicts)
   end)
 
+  it("is set aside beside another only if one of its partitions can still spare it", function()
+    for size, expected in pairs{ [3] = 1, [5] = 2 } do
+      local c = fleet(size, { partitions = 10 })
+      local shared = c:assignment("t", 0).replicas
+      local t = veena.timeline({}, c):slow(shared[1].id):advance(35):slow(shared[2].id):advance(15)
+      assert.equal(expected, #t.report.verdicts)
+    end
+  end)
+
+  it("does not return because writes wait for another broker that is set aside", function()
+    local function evidence(slow)
+      return { slow = slow, set_aside = { active = true, count = 1, age_s = 15, for_s = 60 } }
+    end
+    local c = veena.cluster{
+      members = { { id = "b1", evidence = evidence() },
+        { id = "b2", evidence = evidence{ wait_s = 2, for_s = 12, age_s = 12, topic = "t", partition = 0 } },
+        "b3", "b4", "b5" },
+      topics = { { name = "t", partitions = 1, replicas = 3 } },
+      assignments = { { topic = "t", partition = 0, owner_id = "b3",
+        replicas = { { id = "b3", in_sync = true }, { id = "b2", in_sync = true }, { id = "b1", in_sync = false } } } },
+    }
+    assert.same({}, verdicts(veena.timeline({}, c):advance(2).report))
+  end)
+
   for _, size in ipairs{ 3, 5 } do
     it(("starts no rotation among %d replicas if the load moves with the leadership"):format(size), function()
       local t = veena.timeline({}, fleet(size, { replicas = size }))

@@ -3,6 +3,7 @@
 
 #include "base/fault.h"
 #include "fsm/members/steps.h"
+#include "fsm/serving/withheld.h"
 #include "fsm/workers/runs.h"
 
 const char *const fsm_fault_names[FSM_FAULT_COUNT] = {
@@ -126,7 +127,7 @@ bool fsm_is_isolated(struct store_txn *txn, const struct fsm_members *members, s
                      const struct fsm_replicas *set, struct str *reason)
 {
 	size_t accusers = 0, working = 1;
-	bool complete = false;
+	bool has_successor = false;
 	for (size_t i = 1; i < set->count; i++) {
 		const struct fsm_member *m = fsm_members_find(members, set->items[i].id);
 		struct fsm_condition c;
@@ -136,11 +137,13 @@ bool fsm_is_isolated(struct store_txn *txn, const struct fsm_members *members, s
 		if (!has_condition(txn, m, REPLICA_ACCUSES, topic, partition, &c))
 			continue;
 		accusers++;
-		complete |= fsm_replica_is_complete(&set->items[i]);
+		/* A follower that is set aside is the likelier cause, and would be no better as the leader. */
+		has_successor |=
+		    fsm_replica_is_complete(&set->items[i]) && !fsm_withholds(&m->observed, WITHHOLD_IN_SYNC);
 		if (reason)
 			*reason = c.reason;
 	}
-	return complete && (2 * accusers > working || SIM_FAULT("one-accuser-deposes"));
+	return has_successor && (2 * accusers > working || SIM_FAULT("one-accuser-deposes"));
 }
 
 bool fsm_cannot_follow(struct store_txn *txn, struct str id, const struct fsm_observed *o, struct str topic,

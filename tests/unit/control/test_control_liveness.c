@@ -162,6 +162,30 @@ static void test_outdated_measure_is_refused(void **state)
 	assert_true(MEMBER_HAS(3, "set_aside"));
 }
 
+static void set_aside_for_good(int broker)
+{
+	struct cmd_member_withhold c = { .id = str_of(ids[broker]) };
+	c.record.measures[MEASURE_SET_ASIDE] = (struct measure){ .active = true, .count = 1, .until_ms = INT64_MAX };
+	while (apply_command(CMD_MEMBER_WITHHOLD, &c) == FSM_STALE_VERSION)
+		c.version++;
+}
+
+static void test_set_aside_followers_alone_do_not_depose_their_leader(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	set_aside_for_good(2);
+	set_aside_for_good(3);
+	report_state(2, "leader_unreachable");
+	report_state(3, "leader_unreachable");
+	hear("123", 8);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	assert_int_equal(call(2, SVC_MEMBER_PATCH, "{'placeable':true}"), 200);
+	hear("123", 6);
+	describe();
+	assert_int_equal(seen.leader, 2);
+}
+
 static void test_only_the_leader_raises_the_alarm(void **state)
 {
 	(void)state;
@@ -222,6 +246,7 @@ int main(void)
 		TEST(test_needed_replica_that_is_set_aside_may_respond_late),
 		TEST(test_repeated_refusal_is_one_decision),
 		TEST(test_outdated_measure_is_refused),
+		TEST(test_set_aside_followers_alone_do_not_depose_their_leader),
 		TEST(test_only_the_leader_raises_the_alarm),
 		TEST(test_slow_leader_hands_over_only_once_it_can_be_spared),
 		TEST(test_floor_of_a_handover_is_checked_when_it_is_applied),

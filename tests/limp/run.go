@@ -31,6 +31,26 @@ type sample struct {
 	}
 }
 
+func (s sample) isSetAside(id string) bool {
+	for _, m := range s.members {
+		if m.ID == id {
+			return m.Withheld.InSync
+		}
+	}
+	return false
+}
+
+func (s sample) isOutOfSync(partition assignment, id string) bool {
+	for _, a := range s.assignments {
+		for _, replica := range a.Replicas {
+			if a.Topic == partition.Topic && a.Partition == partition.Partition && replica.ID == id {
+				return !replica.InSync
+			}
+		}
+	}
+	return false
+}
+
 // A run is one cell, and what was observed.
 type run struct {
 	cell       cell

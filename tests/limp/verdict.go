@@ -133,10 +133,32 @@ func (r *run) findRetry() time.Time {
 	return r.end
 }
 
+// findAbsence returns when a slow leader was first replaced and out of sync, if it then rejoined without having been
+// set aside. No write waits for it in that time, so the liveness policy gets its first evidence only after the return.
+func (r *run) findAbsence(before assignment) (from, to time.Time) {
+	if !r.cell.matches(slowBroker) || !r.faulty[before.Owner] {
+		return r.end, r.end
+	}
+	for _, s := range r.samples {
+		if s.isSetAside(before.Owner) {
+			break
+		} else if s.isOutOfSync(before, before.Owner) {
+			if to = s.at; from.IsZero() {
+				from = s.at
+			}
+		} else if s.assignments != nil && !from.IsZero() {
+			return from, to
+		}
+	}
+	return r.end, r.end
+}
+
 func (r *run) evaluate() (v verdict) {
 	waitedForLease, movedAt := false, r.findMoveToFaulty()
 	retriedAt, recoveries := r.findRetry(), make([]float64, len(r.producers))
+	withoutAbsence := make([]float64, len(r.producers))
 	for i, p := range r.producers {
+		leftAt, returnedAt := r.findAbsence(p.partition)
 		for _, w := range p.writes {
 			if p.partition.Topic == "u" && w.due.Add(r.waited(w)).After(movedAt) {
 				if r.waited(w) > lateAfter() {
@@ -148,8 +170,15 @@ func (r *run) evaluate() (v verdict) {
 				v.pause = periods(wait)
 			}
 			if r.waited(w) > lateAfter() && w.due.Before(retriedAt) {
-				recoveries[i] = periods(w.due.Sub(r.start))
+				elapsed := w.due.Sub(r.start)
+				recoveries[i] = periods(elapsed)
 				v.recovery = math.Max(v.recovery, recoveries[i])
+				if w.due.After(returnedAt) {
+					elapsed -= returnedAt.Sub(leftAt)
+				} else if w.due.After(leftAt) {
+					leftAt = w.due // Time with late writes always counts.
+				}
+				withoutAbsence[i] = periods(elapsed)
 			}
 			waitedForLease = waitedForLease || p.partition.Topic == "w" && r.waited(w) > lateAfter()
 		}
@@ -173,6 +202,10 @@ func (r *run) evaluate() (v verdict) {
 	}
 	for i := range r.before {
 		a := &r.before[i]
+		if recoveries[i] > allowed && withoutAbsence[i] <= allowed {
+			v.limits = append(v.limits, "Late return")
+			continue
+		}
 		demandOf(a, recovers, recoveries[i] <= allowed, "writes to %s/%d were still late", a.Topic, a.Partition)
 	}
 	demand(writesWithoutLease, !waitedForLease, "writes to a topic with write_without_lease were late")

@@ -95,9 +95,9 @@ local function replicas_of(cluster, slow)
   return assignment and assignment.replicas or {}
 end
 
--- Returns whether the waits in `slow` began just after the broker `id` was set aside, on one of its partitions. The
--- cause is then the load, which has moved with the leadership, and not either broker.
-local function has_moved_from(cluster, slow, id, set_aside)
+-- Returns whether the waits in `slow` began just after the broker `id` was set aside, on one of its partitions or
+-- `anywhere`. The cause is then the load, which has moved with the leadership, and not either broker.
+local function has_moved_from(cluster, slow, id, set_aside, anywhere)
   if not (set_aside.active or set_aside.lifted) then
     return false -- It has returned, for example after a repair, so these waits have another cause.
   end
@@ -110,7 +110,7 @@ local function has_moved_from(cluster, slow, id, set_aside)
       return true
     end
   end
-  return false
+  return anywhere
 end
 
 -- Returns why setting this slow broker aside would only rotate the leaderships, or nil.
@@ -152,8 +152,9 @@ end
 -- that is set aside do not show that: it was found slow on its own evidence.
 local function review_set_aside(cluster, member, evidence, verdict)
   for id, other in pairs(cluster:evidence()) do
+    -- A broker that was itself set aside in vain may have several hot partitions, and the evidence names only one.
     if not other.set_aside.active and other.slow and other.slow.for_s >= period_s(cluster)
-      and has_moved_from(cluster, other.slow, member.id, evidence.set_aside) then
+      and has_moved_from(cluster, other.slow, member.id, evidence.set_aside, other.set_aside.lifted) then
       verdict.set_aside = { for_s = 0, reason = ("writes now wait for %s instead"):format(id) }
     end
   end

@@ -156,6 +156,18 @@ describe("a slow broker", function()
     end)
   end
 
+  for _, hot in ipairs{ 1, 6 } do
+    it(("starts no rotation if the load moves with the leaderships of t/0 and t/%d"):format(hot), function()
+      local t = veena.timeline({}, fleet(6, { partitions = 30 }))
+      for _ = 1, 60 do
+        local a, b = t.cluster:assignment("t", 0).owner_id, t.cluster:assignment("t", hot).owner_id
+        t:slow(a):slow(b):advance(2):recover(a):recover(b)
+      end
+      local last = t.report.verdicts[#t.report.verdicts]
+      assert(last.for_s == 0 and last.at_s < 60, table.concat(verdicts(t.report), ", "))
+    end)
+  end
+
   it("is not excused by a broker that was set aside and has returned", function()
     local brief = policy([[return { review = function(...)
       local verdict = shipped.review(...)

@@ -127,8 +127,10 @@ local function now()
 	return seconds
 end
 
--- Each program says here by its name that it has ended.
-local ended_path = dir .. "/ended"
+-- Each program says here by its name that it has ended. The process id keeps two runs in one directory apart.
+local stat = assert(io.open("/proc/self/stat"))
+local ended_path = dir .. "/ended-" .. stat:read("n")
+stat:close()
 assert(os.execute("rm -f " .. quote(ended_path) .. " && mkfifo " .. quote(ended_path)))
 local ended = assert(io.open(ended_path, "r+"))
 

@@ -164,7 +164,7 @@ static bool has_or_awaits_shard(struct store_txn *txn, struct str id, struct str
 static bool find_abandoned_topic(struct store_txn *txn, struct str id, struct str topics, struct str *out)
 {
 	while (fsm_names_next(&topics, out))
-		if (has_only_failed(txn, id, *out) && !has_or_awaits_shard(txn, id, *out))
+		if (!has_or_awaits_shard(txn, id, *out) && has_only_failed(txn, id, *out))
 			return true;
 	return false;
 }

@@ -122,7 +122,8 @@ struct metadata {
 	broker_set admitted, admitted_with_loss;
 	broker_set stepping; /* A registration or `lost` has not reached all of their partitions yet. */
 	uint64_t prompts[BROKERS_MAX];
-	int first_partition[TOPICS]; /* -1 if the topic does not exist */
+	uint64_t stores[BROKERS_MAX]; /* A hash of each member's store id, or 0. */
+	int first_partition[TOPICS];  /* -1 if the topic does not exist */
 	struct assignment_state partitions[PARTITIONS_MAX];
 };
 
@@ -135,6 +136,8 @@ struct entry_effects {
 	bool is_admission;       /* The registration has an empty disk, or an operator's consent. */
 	broker_set registered;   /* by the process that started last */
 	broker_set restarted;    /* The same, but only once the registration has reached all of its partitions. */
+	broker_set mounted;      /* It registered with the disk that it still has. Its process may have ended since. */
+	broker_set new_store;    /* The same, if the cluster knew another disk. */
 	bool handover[PARTITIONS_MAX], early_handover[PARTITIONS_MAX];
 };
 

@@ -348,12 +348,14 @@ static void check_dropped_replicas(const struct assignment_state *was, int p, br
 {
 	const struct metadata *now = fleet.metadata;
 	const struct assignment_state *a = &now->partitions[p];
-	const broker_set had = holders & assigned_brokers(was);
+	/* After a restore, a broker can return with the older disk that the backup names. As with an older snapshot,
+	 * that is a fault which the cluster cannot see, and not a decision to give up the newer disk. */
+	const broker_set had = holders & assigned_brokers(was) & ~(e->mounted & ~e->new_store & ~find_holders(p));
 	if (e->accepts_loss) {
 		if (complete_replicas(was) && !(complete_replicas(was) & now->members))
 			ledgers[p].abandoned_step = now->step;
 	} else if (had && ledgers[p].acked.end > 0 && !(find_holders(p) & assigned_brokers(a)) &&
-	           (!(complete_replicas(a) & ~now->stepping) || ((had & e->registered) && !e->is_admission))) {
+	           (!(complete_replicas(a) & ~now->stepping) || ((had & e->new_store) && !e->is_admission))) {
 		world_fail("lost record: the last copy of %s was given up without accept_data_loss", partition_name(p));
 	}
 }
@@ -562,10 +564,10 @@ static void note_disks(const struct entry_effects *e)
 		written_off |= set_of(broker_find(e->call->request.member_id));
 	expected &= ~written_off;
 	written_off &= ~e->registered;
-	if (!e->registered || !e->call->from->own_disk)
+	if (!e->mounted || !e->call->from->own_disk)
 		return;
 	e->call->from->own_disk = NULL;
-	expected &= ~e->registered; /* The restored state knew another disk. What this one holds is stranded. */
+	expected &= ~e->mounted; /* The restored state knew another disk. What this one holds is stranded. */
 	for (int p = 0; p < fleet.partition_count; p++)
 		ledger_on_damage(e->call->from, p);
 }

@@ -37,6 +37,8 @@ static void read_members(struct store_txn *txn, struct metadata *out)
 		out->members |= self;
 		if (self)
 			out->prompts[broker_find(m->id)] = m->observed.prompt;
+		if (self && extra.store_id.len)
+			out->stores[broker_find(m->id)] = fsm_hash(extra.store_id);
 		out->serving |= fsm_member_is_serving(m) ? self : 0;
 		out->draining |= m->draining ? self : 0;
 		out->cordoned |= extra.cordoned ? self : 0;
@@ -193,6 +195,10 @@ static void read_effects(const struct entry *entry, const struct metadata *now, 
 	const struct call *c = out->call = call_find(view.header.origin);
 	if (c && c->request.op == SVC_MEMBER_REGISTER && c->run == c->from->run && c->from->process.running)
 		out->registered = now->registered_now & set_of(c->from->number);
+	if (c && c->request.op == SVC_MEMBER_REGISTER && c->store_id == c->from->disk.store_id)
+		out->mounted = now->registered_now & set_of(c->from->number);
+	if (out->mounted && now->stores[c->from->number] != now->previous->stores[c->from->number])
+		out->new_store = out->mounted;
 	if (!c || !body_flag(c->request.body, "accept_data_loss"))
 		return;
 	out->accepts_loss = true;
@@ -203,8 +209,7 @@ static void read_effects(const struct entry *entry, const struct metadata *now, 
 /* The consent of `members admit` takes effect in the broker's next registration. */
 static void follow_consent(const struct metadata *before, struct metadata *now, struct entry_effects *e)
 {
-	e->is_admission =
-	    e->registered && ((before->admitted & e->registered) || body_flag(e->call->request.body, "empty"));
+	e->is_admission = e->mounted && ((before->admitted & e->mounted) || body_flag(e->call->request.body, "empty"));
 	now->admitted = before->admitted & ~now->registered_now;
 	now->admitted_with_loss = before->admitted_with_loss & ~now->registered_now;
 	for (int i = 0; i < fleet.count; i++)

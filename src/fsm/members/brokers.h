@@ -56,6 +56,11 @@ MUST_CHECK int fsm_get_broker(struct store_txn *txn, struct str id, struct fsm_b
 /* Counts the partitions of which no other member has a complete replica. */
 MUST_CHECK int fsm_count_sole_replicas(struct store_txn *txn, struct str id, uint32_t *out);
 
+/* Finds a partition whose in-sync replicas may lack acknowledged writes that the member has, which is possible only
+ * with `quorum_acks`. A store error also returns true, which keeps the data. */
+struct fsm_former;
+bool fsm_find_uncopied_writes(struct store_txn *txn, struct str id, struct fsm_former *out);
+
 /* Does `presented` show that the process behind the member's current `session` is still running? */
 bool fsm_broker_is_running(const struct fsm_broker *b, struct str session, struct str presented);
 

@@ -64,14 +64,62 @@ static int check_down(struct apply *a, struct str id)
 	return may_write && !SIM_FAULT("lost-ignores-lease") ? FSM_LEASE_ACTIVE : 0;
 }
 
+/* A leader sends its first report only after it has collected every acknowledged write. */
+static bool has_taken_over(struct store_txn *txn, const struct fsm_partition *p)
+{
+	const uint32_t partition = (uint32_t)p->at.partition;
+	return p->leader.len && !fsm_replica_is_in_doubt(txn, p->leader, p->at.topic, partition) &&
+	       !fsm_get_condition(txn, REPLICA_UNCONFIRMED, p->leader, p->at.topic, partition, NULL);
+}
+
+/* With `quorum_acks`, a write may be on only two replicas. If one replica has been lost or emptied already, any other
+ * may have the last copy, whatever the in-sync set shows. */
+static bool may_have_last_copy(struct store_txn *txn, struct str id, const struct fsm_place *at)
+{
+	struct arena scratch = { 0 };
+	struct topic_extra topic;
+	struct fsm_partition p;
+	int64_t filled = 0;
+	int rc = fsm_get_partition(txn, at->topic, at->partition, &p);
+	if (rc)
+		return rc != ERR_NOTFOUND;
+	if (!str_eq(p.leader, id) && has_taken_over(txn, &p))
+		return false;
+	for (size_t i = 0; i < p.set.count; i++)
+		filled += !p.set.items[i].coming || str_eq(p.set.items[i].id, id);
+	rc = fsm_get_topic_extra(txn, at->topic, &scratch, &topic);
+	arena_fini(&scratch);
+	return rc || filled < topic.replicas;
+}
+
+bool fsm_find_uncopied_writes(struct store_txn *txn, struct str id, struct fsm_former *out)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	if (fsm_find_former(txn, (struct fsm_former){ .member = id }, out))
+		return true;
+	if (fsm_get_format(txn) < FSM_FORMAT_5 || !(broker_last_features(txn, id) & BROKER_QUORUM_ACKS))
+		return false;
+	int rc = fsm_held_open(&it, txn, id, NULL);
+	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
+		if (may_have_last_copy(txn, id, &at)) {
+			*out = (struct fsm_former){ at.topic, at.partition, id };
+			break;
+		}
+	}
+	fsm_place_close(&it);
+	return rc != ERR_NOTFOUND;
+}
+
 int member_check_nothing_lost(struct apply *a, struct str id)
 {
+	struct fsm_former where;
 	uint32_t sole;
 	const int rc = fsm_count_sole_replicas(a->txn, id, &sole);
 	if (rc)
 		return rc;
-	const bool is_former = fsm_find_former(a->txn, (struct fsm_former){ .member = id }, NULL);
-	return sole > 0 || is_former || fsm_recovery_needs_member(a->txn, id) ? FSM_DATA_LOSS : 0;
+	const bool has_uncopied = fsm_find_uncopied_writes(a->txn, id, &where);
+	return sole > 0 || has_uncopied || fsm_recovery_needs_member(a->txn, id) ? FSM_DATA_LOSS : 0;
 }
 
 int fsm_member_down(struct apply *a, const void *command)

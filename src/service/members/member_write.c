@@ -212,7 +212,7 @@ static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, bool unre
 	else if (former)
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "the replicas of " STR_FMT "/%" PRIu32 " may still lack writes that " STR_FMT
-		               " has; wait for them, or set accept_data_loss",
+		               " has; wait for them, start it again, or set accept_data_loss",
 		               STR_ARG(former->topic), former->partition, STR_ARG(t->rq.member_id));
 	else if (unreconciled)
 		svc_fail_write(
@@ -245,7 +245,7 @@ static enum svc_verdict weigh_loss(struct svc_task *t, struct store_txn *txn, st
 		return SVC_VERDICT_FAILED;
 	const bool unreconciled = fsm_recovery_needs_member(txn, t->rq.member_id);
 
-	if (fsm_find_former(txn, (struct fsm_former){ .member = t->rq.member_id }, &former))
+	if (fsm_find_uncopied_writes(txn, t->rq.member_id, &former))
 		return refuse_loss(t, lost, unreconciled, &former, a);
 	return lost == 0 && !unreconciled && b->if_nothing_lost.value ? SVC_VERDICT_OK
 	                                                              : refuse_loss(t, lost, unreconciled, NULL, a);

@@ -508,6 +508,38 @@ static void test_an_older_leader_releases_with_any_report(void **state)
 	assert_false(has_former());
 }
 
+static void lose_two_of_three(const char *features)
+{
+	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
+	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
+	assert_int_equal(apply_command(CMD_MIGRATE_5, &(struct cmd_migrate){ 1024 }), 0);
+	begin(features, NULL);
+	report(1, 0, 0, 0);
+	hear("3", 40);
+	describe();
+	assert_int_equal(seen.leader, 3);
+	assert_int_equal(call(2, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
+}
+
+static void test_a_second_lost_replica_is_needed_until_the_takeover(void **state)
+{
+	(void)state;
+	lose_two_of_three(QUORUM);
+	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 409);
+	assert_holds(&last, "t/0 may still lack writes that b1 has");
+	assert_int_equal(call(1, SVC_MEMBER_ADMIT, "{}"), 409);
+	assert_int_equal(apply_command(CMD_MEMBER_DOWN, &(struct cmd_member_down){ S("b1"), true }), FSM_DATA_LOSS);
+	report(3, 0, 0, 0);
+	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
+}
+
+static void test_other_brokers_need_no_second_lost_replica(void **state)
+{
+	(void)state;
+	lose_two_of_three(NEW);
+	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
+}
+
 static void test_a_former_replica_goes_with_its_member(void **state)
 {
 	(void)state;
@@ -533,6 +565,8 @@ int main(void)
 		TEST(test_a_former_replica_is_needed_until_its_release),
 		TEST(test_other_brokers_leave_no_former_replica),
 		TEST(test_an_older_leader_releases_with_any_report),
+		TEST(test_a_second_lost_replica_is_needed_until_the_takeover),
+		TEST(test_other_brokers_need_no_second_lost_replica),
 		TEST(test_a_former_replica_goes_with_its_member),
 		TEST(test_a_former_replica_goes_with_its_topic),
 		TEST(test_failed_leader_hands_over_to_a_working_replica),

@@ -127,6 +127,9 @@ function peers.serve(node, action, text)
   local s = shard.get(request.key)
   if is_untimely(s, action, request, node.partitions[request.key]) then
     return false
+  elseif not node.session then
+    -- Only veena knows whether this is the member's disk. An unmounted one would pass for a replica without writes.
+    error("this agent has not registered", 0)
   end
   local _ <close> = s.lock()
   local reply = actions[action](s, request, node.partitions[request.key])

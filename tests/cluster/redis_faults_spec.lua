@@ -822,6 +822,32 @@ describe("Redis agents", function()
 			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
 		end, nil, 5)
 
+		redis.case("wait for hosts that start before their disks are mounted", function(c)
+			create_fixed(c, 3, 2)
+			local a, b, d = settle(c)
+			harness.freeze(c.agents[a].pid)
+			local pid = starve(c, a, b)
+			confirm(c, 20)
+			crash(c, { a, d }, function()
+				proc.kill(pid, proc.SIGCONT)
+				redis.wait_logged(c, b, "acknowledged writes may exist only on")
+				-- An agent exits when veena refuses its disk, so delay that until the new primary has asked it.
+				harness.freeze(c.nodes[1].pid)
+				for _, id in ipairs { a, d } do
+					release.run("cd %s && mv %s %s.disk", c.dir, id, id)
+					redis.start(c, id)
+				end
+				socket.sleep(3)
+				proc.kill(c.nodes[1].pid, proc.SIGCONT)
+				for _, id in ipairs { a, d } do
+					redis.wait_logged(c, id, "this is not the disk")
+					redis.stop(c, id, proc.SIGKILL)
+					release.run("cd %s && rm -r %s && mv %s.disk %s", c.dir, id, id, id)
+				end
+			end)
+			settle(c)
+		end, nil, 5)
+
 		redis.case("do not take an emptied replica for a new one when an election puts it in sync", function(c)
 			redis.begin(c, 2)
 			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 2 }, 201)

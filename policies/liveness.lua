@@ -59,6 +59,21 @@ end
 
 local PARTITIONS_TO_CHECK = 100
 
+-- The evidence names only the partition with the longest wait, so some rules look at the member's other partitions too.
+local function any_partition(cluster, id, matches)
+  local checked = 0
+  for assignment in cluster:copies(id) do
+    if matches(assignment) then
+      return true
+    end
+    checked = checked + 1
+    if checked == PARTITIONS_TO_CHECK then
+      break
+    end
+  end
+  return false
+end
+
 -- Returns whether most of these replicas are slow. Those that are already set aside count only `with_set_aside`.
 local function are_most_slow(cluster, suspects, replicas, with_set_aside)
   local count = 0
@@ -73,21 +88,13 @@ local function are_most_slow(cluster, suspects, replicas, with_set_aside)
   return count > #replicas / 2
 end
 
--- The evidence names only the partition with the longest wait. If that one has lost a replica to another slow broker,
--- the member's other partitions may still be better off without the member.
+-- If the waiting partition has lost a replica to another slow broker, the member's other partitions may still be better
+-- off without the member.
 local function has_partition_to_relieve(cluster, suspects, member)
-  local checked = 0
-  for assignment in cluster:copies(member.id) do
+  return any_partition(cluster, member.id, function(assignment)
     local replicas = assignment.replicas or {}
-    if #replicas > 2 and not are_most_slow(cluster, suspects, replicas, true) then
-      return true
-    end
-    checked = checked + 1
-    if checked == PARTITIONS_TO_CHECK then
-      break
-    end
-  end
-  return false
+    return #replicas > 2 and not are_most_slow(cluster, suspects, replicas, true)
+  end)
 end
 
 local function replicas_of(cluster, slow)
@@ -95,9 +102,10 @@ local function replicas_of(cluster, slow)
   return assignment and assignment.replicas or {}
 end
 
--- Returns whether the waits in `slow` began just after the broker `id` was set aside, on one of its partitions or
--- `anywhere`. The cause is then the load, which has moved with the leadership, and not either broker.
-local function has_moved_from(cluster, slow, id, set_aside, anywhere)
+-- Returns whether the waits in `slow` began just after the broker `id` was set aside, on one of its partitions. The
+-- cause is then the load, which has moved with the leadership, and not either broker. If `successor` is given, it is
+-- enough that this broker leads any partition of `id`.
+local function has_moved_from(cluster, slow, id, set_aside, successor)
   if not (set_aside.active or set_aside.lifted) then
     return false -- It has returned, for example after a repair, so these waits have another cause.
   end
@@ -110,7 +118,9 @@ local function has_moved_from(cluster, slow, id, set_aside, anywhere)
       return true
     end
   end
-  return anywhere
+  return successor and any_partition(cluster, id, function(assignment)
+    return assignment.owner_id == successor
+  end)
 end
 
 -- Returns why setting this slow broker aside would only rotate the leaderships, or nil.
@@ -153,8 +163,9 @@ end
 local function review_set_aside(cluster, member, evidence, verdict)
   for id, other in pairs(cluster:evidence()) do
     -- A broker that was itself set aside in vain may have several hot partitions, and the evidence names only one.
+    local successor = other.set_aside.lifted and id
     if not other.set_aside.active and other.slow and other.slow.for_s >= period_s(cluster)
-      and has_moved_from(cluster, other.slow, member.id, evidence.set_aside, other.set_aside.lifted) then
+      and has_moved_from(cluster, other.slow, member.id, evidence.set_aside, successor) then
       verdict.set_aside = { for_s = 0, reason = ("writes now wait for %s instead"):format(id) }
     end
   end

@@ -168,6 +168,18 @@ describe("a slow broker", function()
     end)
   end
 
+  it("is not excused by a hot broker with which it shares no partition", function()
+    local t = veena.timeline({}, fleet(9, { partitions = 3 }))
+    local hot, slow = t.cluster:assignment("t", 0).owner_id, t.cluster:assignment("t", 1).replicas[2].id
+    for _ = 1, 20 do
+      local leader = t.cluster:assignment("t", 0).owner_id
+      t:slow(leader):advance(2):recover(leader)
+    end
+    t:advance(200):slow(slow):advance(14):slow(hot):advance(12)
+    local last = t.report.verdicts[#t.report.verdicts]
+    assert.same({ slow, "set_aside", 60 }, { last.member, last.action, last.for_s })
+  end)
+
   it("is not excused by a broker that was set aside and has returned", function()
     local brief = policy([[return { review = function(...)
       local verdict = shipped.review(...)

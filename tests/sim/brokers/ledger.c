@@ -350,7 +350,8 @@ static void check_dropped_replicas(const struct assignment_state *was, int p, br
 	const struct assignment_state *a = &now->partitions[p];
 	/* After a restore, a broker can return with the older disk that the backup names. As with an older snapshot,
 	 * that is a fault which the cluster cannot see, and not a decision to give up the newer disk. */
-	const broker_set had = holders & assigned_brokers(was) & ~(e->mounted & ~e->new_store & ~find_holders(p));
+	const broker_set reverted = now->timeline > 0 ? e->mounted & ~e->new_store & ~find_holders(p) : 0;
+	const broker_set had = holders & assigned_brokers(was) & ~reverted;
 	if (e->accepts_loss) {
 		if (complete_replicas(was) && !(complete_replicas(was) & now->members))
 			ledgers[p].abandoned_step = now->step;

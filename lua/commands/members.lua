@@ -297,7 +297,7 @@ return function(verb, kit)
     name = "members lost",
     args = { "ID" },
     options = {
-      { name = "accept-data-loss", kind = "flag", help = "Recreate partitions that have no other replica, empty" },
+      { name = "accept-data-loss", kind = "flag", help = "Give up records that no other replica has" },
       { name = "reason", kind = "text", help = "Reason to record in the log" }, DRY_RUN,
     },
     about = "Remove a dead member that will not return",
@@ -329,7 +329,7 @@ return function(verb, kit)
     name = "members admit",
     args = { "ID" },
     options = {
-      { name = "accept-data-loss", kind = "flag", help = "Recreate partitions that have no other replica, empty" },
+      { name = "accept-data-loss", kind = "flag", help = "Give up records that no other replica has" },
       DRY_RUN,
     },
     about = "Let a broker register with another disk, or under a removed id",

@@ -72,8 +72,8 @@ static bool has_taken_over(struct store_txn *txn, const struct fsm_partition *p)
 	       !fsm_get_condition(txn, REPLICA_UNCONFIRMED, p->leader, p->at.topic, partition, NULL);
 }
 
-/* With `quorum_acks`, a write may be on only two replicas. If one replica has been lost or emptied already, any other
- * may have the last copy, whatever the in-sync set shows. */
+/* With `quorum_acks`, a write may be on only two replicas. If one replica is silent, or has been lost or emptied
+ * already, any other may have the last copy, whatever the in-sync set shows. */
 static bool may_have_last_copy(struct store_txn *txn, struct str id, const struct fsm_place *at)
 {
 	struct arena scratch = { 0 };
@@ -85,8 +85,13 @@ static bool may_have_last_copy(struct store_txn *txn, struct str id, const struc
 		return rc != ERR_NOTFOUND;
 	if (!str_eq(p.leader, id) && has_taken_over(txn, &p))
 		return false;
-	for (size_t i = 0; i < p.set.count; i++)
-		filled += !p.set.items[i].coming || str_eq(p.set.items[i].id, id);
+	for (const struct fsm_replica *r = p.set.items; r < p.set.items + p.set.count; r++) {
+		const bool is_own = str_eq(r->id, id);
+		struct fsm_broker b;
+		if (!is_own && (fsm_get_broker(txn, r->id, &b) != 0 || b.status == FSM_BROKER_SILENT))
+			return true;
+		filled += is_own || !r->coming;
+	}
 	rc = fsm_get_topic_extra(txn, at->topic, &scratch, &topic);
 	arena_fini(&scratch);
 	return rc || filled < topic.replicas;

@@ -518,13 +518,14 @@ static void lose_two_of_three(const char *features)
 	hear("3", 40);
 	describe();
 	assert_int_equal(seen.leader, 3);
-	assert_int_equal(call(2, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
 }
 
 static void test_a_second_lost_replica_is_needed_until_the_takeover(void **state)
 {
 	(void)state;
 	lose_two_of_three(QUORUM);
+	assert_int_equal(call(2, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 409);
+	assert_int_equal(call(2, SVC_MEMBER_LOST, "{'accept_data_loss':true}"), 200);
 	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 409);
 	assert_holds(&last, "t/0 may still lack writes that b1 has");
 	assert_int_equal(call(1, SVC_MEMBER_ADMIT, "{}"), 409);
@@ -537,6 +538,7 @@ static void test_other_brokers_need_no_second_lost_replica(void **state)
 {
 	(void)state;
 	lose_two_of_three(NEW);
+	assert_int_equal(call(2, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
 	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
 }
 

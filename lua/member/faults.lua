@@ -222,8 +222,8 @@ local function clean(reason)
 end
 
 -- Returns the items, and a text that changes when they do. Reasons are left out of it, because they can hold counters.
-local function collect(node)
-  local period = math.max(node.session.terms.lease_ms / 1000, PERIOD_MIN_S)
+-- The third result has the reasons of failed leaders, which tell an operator what a partition waits for.
+local function collect(node, period)
   local partitions, leaders, followers, names, accusations = {}, {}, {}, {}, 0
   for p in pairs(node.troubled) do
     partitions[#partitions + 1] = p
@@ -239,13 +239,18 @@ local function collect(node)
     end
     loop.pause()
   end
+  local reasons = {}
+  for i, item in ipairs(leaders) do
+    reasons[i] = item.state == "failed" and tostring(item.reason) or ""
+  end
+  table.sort(reasons)
   local items = table.move(followers, 1, #followers, #leaders + 1, leaders)
   for i, item in ipairs(items) do
     names[i] = ("%s %s %d %s %d"):format(item.topic, item.topic_id, item.partition, item.state,
       item.state == "failed" and 0 or item.leader_epoch)
   end
   table.sort(names)
-  return items, (node.fault and "broker\n" or "") .. table.concat(names, "\n")
+  return items, (node.fault and "broker\n" or "") .. table.concat(names, "\n"), table.concat(reasons)
 end
 
 local function send(node, s, items)
@@ -268,11 +273,15 @@ end
 
 ---@param node member.Node
 function faults.run(node)
+  local sent_reasons, sent_at = "", loop.now()
   while true do
     local s, started = node.session, loop.now()
     if s and s.protocol_3 and not node.stopping then
-      local items, signature = collect(node)
-      if node.session == s and signature ~= (s.faults or "") then
+      local period = math.max(s.terms.lease_ms / 1000, PERIOD_MIN_S)
+      local items, signature, reasons = collect(node, period)
+      local is_outdated = reasons ~= sent_reasons and started - sent_at >= period
+      if node.session == s and (signature ~= (s.faults or "") or is_outdated) then
+        sent_reasons, sent_at = reasons, started
         local rest_s = math.max(GAP_S, loop.now() - started)
         s.faults = send(node, s, items) and signature or "unknown" -- A request that failed may still be applied.
         loop.sleep(s.faults == signature and rest_s or CHECK_S)

@@ -201,7 +201,8 @@ static const struct refusal_row {
 	{ FSM_NAME_REPORTED, 409, "recovery_hold",
 	  "brokers store a topic of this name; run `veena recovery adopt`, or finish the recovery first" },
 	{ FSM_DATA_LOSS, 409, "data_loss",
-	  "the member may have records that no other has; set accept_data_loss to proceed" },
+	  "the member may have records that no other has; start the brokers that are down, or set accept_data_loss to "
+	  "proceed" },
 	{ FSM_STORE_IN_USE, 409, "store_in_use",
 	  "this store_id belongs to %s; start the broker under that id, or empty whichever disk is a copy" },
 	{ FSM_OWNER_DOWN, 409, "owner_dead",

@@ -72,7 +72,7 @@ static bool has_taken_over(struct store_txn *txn, const struct fsm_partition *p)
 	       !fsm_get_condition(txn, REPLICA_UNCONFIRMED, p->leader, p->at.topic, partition, NULL);
 }
 
-/* With `quorum_acks`, a write may be on only two replicas. If one replica is silent, or has been lost or emptied
+/* With `quorum_acks`, a write may be on only two replicas. If one replica is down, or has been lost or emptied
  * already, any other may have the last copy, whatever the in-sync set shows. */
 static bool may_have_last_copy(struct store_txn *txn, struct str id, const struct fsm_place *at)
 {
@@ -88,7 +88,10 @@ static bool may_have_last_copy(struct store_txn *txn, struct str id, const struc
 	for (const struct fsm_replica *r = p.set.items; r < p.set.items + p.set.count; r++) {
 		const bool is_own = str_eq(r->id, id);
 		struct fsm_broker b;
-		if (!is_own && (fsm_get_broker(txn, r->id, &b) != 0 || b.status == FSM_BROKER_SILENT))
+		if (fsm_get_broker(txn, r->id, &b) != 0)
+			return true;
+		/* A fleet that was shut down has no leader, and may have one disk replaced before it starts again. */
+		if (!is_own && (b.status == FSM_BROKER_SILENT || (b.status == FSM_BROKER_STOPPED && p.leader.len)))
 			return true;
 		filled += is_own || !r->coming;
 	}

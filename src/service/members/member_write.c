@@ -212,7 +212,7 @@ static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, bool unre
 	else if (former)
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "the replicas of " STR_FMT "/%" PRIu32 " may still lack writes that " STR_FMT
-		               " has; let them catch up, which may need it to run, or set accept_data_loss",
+		               " has; start those that are down and wait for them, or set accept_data_loss",
 		               STR_ARG(former->topic), former->partition, STR_ARG(t->rq.member_id));
 	else if (unreconciled)
 		svc_fail_write(

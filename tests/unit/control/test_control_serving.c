@@ -508,13 +508,15 @@ static void test_an_older_leader_releases_with_any_report(void **state)
 	assert_false(has_former());
 }
 
-static void lose_two_of_three(const char *features)
+static void lose_two_of_three(const char *features, bool follower_stops)
 {
 	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
 	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
 	assert_int_equal(apply_command(CMD_MIGRATE_5, &(struct cmd_migrate){ 1024 }), 0);
 	begin(features, NULL);
 	report(1, 0, 0, 0);
+	if (follower_stops)
+		assert_int_equal(call(2, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
 	hear("3", 40);
 	describe();
 	assert_int_equal(seen.leader, 3);
@@ -523,7 +525,7 @@ static void lose_two_of_three(const char *features)
 static void test_a_second_lost_replica_is_needed_until_the_takeover(void **state)
 {
 	(void)state;
-	lose_two_of_three(QUORUM);
+	lose_two_of_three(QUORUM, false);
 	assert_int_equal(call(2, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 409);
 	assert_int_equal(call(2, SVC_MEMBER_LOST, "{'accept_data_loss':true}"), 200);
 	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 409);
@@ -534,10 +536,18 @@ static void test_a_second_lost_replica_is_needed_until_the_takeover(void **state
 	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
 }
 
+static void test_a_stopped_replica_counts_as_down_during_a_takeover(void **state)
+{
+	(void)state;
+	lose_two_of_three(QUORUM, true);
+	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 409);
+	assert_holds(&last, "t/0 may still lack writes that b1 has");
+}
+
 static void test_other_brokers_need_no_second_lost_replica(void **state)
 {
 	(void)state;
-	lose_two_of_three(NEW);
+	lose_two_of_three(NEW, false);
 	assert_int_equal(call(2, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
 	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
 }
@@ -568,6 +578,7 @@ int main(void)
 		TEST(test_other_brokers_leave_no_former_replica),
 		TEST(test_an_older_leader_releases_with_any_report),
 		TEST(test_a_second_lost_replica_is_needed_until_the_takeover),
+		TEST(test_a_stopped_replica_counts_as_down_during_a_takeover),
 		TEST(test_other_brokers_need_no_second_lost_replica),
 		TEST(test_a_former_replica_goes_with_its_member),
 		TEST(test_a_former_replica_goes_with_its_topic),

@@ -50,5 +50,4 @@ return {
 	{ "src/node/boot/salvage.c", "clang-analyzer-core.NullDereference", "there is a node when it was opened" },
 	{ "src/node/wire.c", "-Wanalyzer-null-dereference", NEVER_NULL, 4 },
 	{ "src/service/members/members.c", "clang-analyzer-core.CallAndMessage", "the count is that of the filled faults" },
-	{ "src/service/members/member_write.c", "clang-analyzer-core.UndefinedBinaryOperatorResult", FILLED },
 }

@@ -79,7 +79,7 @@ static bool may_have_last_copy(struct store_txn *txn, struct str id, const struc
 	struct arena scratch = { 0 };
 	struct topic_extra topic;
 	struct fsm_partition p;
-	int64_t filled = 0;
+	int64_t filled = 0, down = 0, silent = 0;
 	int rc = fsm_get_partition(txn, at->topic, at->partition, &p);
 	if (rc)
 		return rc != ERR_NOTFOUND;
@@ -90,11 +90,13 @@ static bool may_have_last_copy(struct store_txn *txn, struct str id, const struc
 		struct fsm_broker b;
 		if (fsm_get_broker(txn, r->id, &b) != 0)
 			return true;
-		/* A fleet that was shut down has no leader, and may have one disk replaced before it starts again. */
-		if (!is_own && (b.status == FSM_BROKER_SILENT || (b.status == FSM_BROKER_STOPPED && p.leader.len)))
-			return true;
+		down += !is_own && b.status != FSM_BROKER_ACTIVE;
+		silent += b.status == FSM_BROKER_SILENT;
 		filled += is_own || !r->coming;
 	}
+	/* If none has crashed, the fleet was shut down, and may have one disk replaced before it starts again. */
+	if (down > 0 && silent > 0)
+		return true;
 	rc = fsm_get_topic_extra(txn, at->topic, &scratch, &topic);
 	arena_fini(&scratch);
 	return rc || filled < topic.replicas;

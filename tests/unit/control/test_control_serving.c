@@ -508,13 +508,18 @@ static void test_an_older_leader_releases_with_any_report(void **state)
 	assert_false(has_former());
 }
 
-static void lose_two_of_three(const char *features, bool follower_stops)
+static void begin_in_format_5(const char *features)
 {
 	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
 	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
 	assert_int_equal(apply_command(CMD_MIGRATE_5, &(struct cmd_migrate){ 1024 }), 0);
 	begin(features, NULL);
 	report(1, 0, 0, 0);
+}
+
+static void lose_two_of_three(const char *features, bool follower_stops)
+{
+	begin_in_format_5(features);
 	if (follower_stops)
 		assert_int_equal(call(2, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
 	hear("3", 40);
@@ -542,6 +547,18 @@ static void test_a_stopped_replica_counts_as_down_during_a_takeover(void **state
 	lose_two_of_three(QUORUM, true);
 	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 409);
 	assert_holds(&last, "t/0 may still lack writes that b1 has");
+}
+
+static void test_a_stopped_fleet_may_have_one_disk_replaced(void **state)
+{
+	(void)state;
+	begin_in_format_5(QUORUM);
+	assert_int_equal(call(2, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
+	assert_int_equal(call(1, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
+	hear("3", 40);
+	describe();
+	assert_int_equal(seen.leader, 3);
+	assert_int_equal(call(2, SVC_MEMBER_ADMIT, "{}"), 204);
 }
 
 static void test_other_brokers_need_no_second_lost_replica(void **state)
@@ -579,6 +596,7 @@ int main(void)
 		TEST(test_an_older_leader_releases_with_any_report),
 		TEST(test_a_second_lost_replica_is_needed_until_the_takeover),
 		TEST(test_a_stopped_replica_counts_as_down_during_a_takeover),
+		TEST(test_a_stopped_fleet_may_have_one_disk_replaced),
 		TEST(test_other_brokers_need_no_second_lost_replica),
 		TEST(test_a_former_replica_goes_with_its_member),
 		TEST(test_a_former_replica_goes_with_its_topic),

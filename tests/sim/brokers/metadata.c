@@ -1,5 +1,6 @@
 /* Record the committed state after each entry, for the brokers' views and for the checks. */
 #include "fleet.h"
+#include "fsm/changes/changes.h"
 #include "fsm/members/members.h"
 #include "fsm/members/steps.h"
 #include "fsm/partitions/assignments.h"

@@ -223,8 +223,10 @@ void ledger_on_ack(const struct broker *b, int p, uint32_t end)
 	world_trace("%s acknowledges %s up to %u", b->name, partition_name(p), end);
 	if (end <= agreed || is_covered_by_loss(b, p, id))
 		return;
-	/* A restored cluster cannot fence a leader that it has never heard of. */
-	if (b->process.view->timeline != fleet.timeline && (!l->suspended || agreed < l->acked.end)) {
+	/* A restored cluster cannot fence a leader that it has never heard of. If the hold has ended without that
+	 * leader, check_finish() has stranded its earlier records, and the later ones join them. */
+	const bool has_finished = fleet.metadata->timeline == fleet.timeline && !fleet.metadata->recovery;
+	if (b->process.view->timeline != fleet.timeline && (!l->suspended || has_finished || agreed < l->acked.end)) {
 		strand(p, log, agreed, end);
 		return;
 	}

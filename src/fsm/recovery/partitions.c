@@ -355,9 +355,10 @@ static int build_set(struct apply *a, const struct cmd_recovery_resume *c, struc
 static uint64_t next_epoch(struct apply *a, const struct fsm_recovery *hold, uint64_t stored, uint64_t reported,
                            bool replicated)
 {
-	/* The topic may have been served and deleted during this hold, and the log with those epochs may be missing. */
-	if (format_of(a) >= FSM_FORMAT_5 && stored == 0)
-		stored = version_of(a);
+	/* The topic may have been served and deleted during this hold, and the log with those epochs may be missing.
+	 * Its new epoch is the current version. A higher one would look like the token of another cluster. */
+	if (format_of(a) >= FSM_FORMAT_5 && stored < tokens_floor(a, hold))
+		stored = version_of(a) - 1;
 	if (format_of(a) >= FSM_FORMAT_3 && stored < tokens_floor(a, hold))
 		stored = tokens_floor(a, hold);
 	if (reported < stored)

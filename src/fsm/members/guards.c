@@ -91,10 +91,10 @@ static bool may_have_last_copy(struct store_txn *txn, struct str id, const struc
 		if (fsm_get_broker(txn, r->id, &b) != 0)
 			return true;
 		down += !is_own && b.status != FSM_BROKER_ACTIVE;
-		silent += b.status == FSM_BROKER_SILENT;
+		silent += b.status == FSM_BROKER_SILENT && (!is_own || fsm_replica_is_complete(r));
 		filled += is_own || !r->coming;
 	}
-	/* If none has crashed, the fleet was shut down, and may have one disk replaced before it starts again. */
+	/* A fleet that was shut down may have one disk replaced, also if it had already gone on without that disk. */
 	if (down > 0 && silent > 0)
 		return true;
 	rc = fsm_get_topic_extra(txn, at->topic, &scratch, &topic);

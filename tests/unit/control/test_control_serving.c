@@ -561,6 +561,18 @@ static void test_a_stopped_fleet_may_have_one_disk_replaced(void **state)
 	assert_int_equal(call(2, SVC_MEMBER_ADMIT, "{}"), 204);
 }
 
+static void test_a_fleet_may_stop_to_replace_a_failed_disk(void **state)
+{
+	(void)state;
+	begin_in_format_5(QUORUM);
+	hear("13", 40);
+	assert_int_equal(call(3, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
+	assert_int_equal(call(1, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
+	describe();
+	assert_int_equal(seen.leader, 0);
+	assert_int_equal(call(2, SVC_MEMBER_ADMIT, "{}"), 204);
+}
+
 static void test_other_brokers_need_no_second_lost_replica(void **state)
 {
 	(void)state;
@@ -597,6 +609,7 @@ int main(void)
 		TEST(test_a_second_lost_replica_is_needed_until_the_takeover),
 		TEST(test_a_stopped_replica_counts_as_down_during_a_takeover),
 		TEST(test_a_stopped_fleet_may_have_one_disk_replaced),
+		TEST(test_a_fleet_may_stop_to_replace_a_failed_disk),
 		TEST(test_other_brokers_need_no_second_lost_replica),
 		TEST(test_a_former_replica_goes_with_its_member),
 		TEST(test_a_former_replica_goes_with_its_topic),

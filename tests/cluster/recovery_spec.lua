@@ -575,7 +575,7 @@ describe("data nodes", function()
 		local request = api.request
 		function api.request(action, method, path, options)
 			if not path:find("/inventory") then return request(action, method, path, options) end
-			request(action, method, path, options)
+			if request(action, method, path, options) then api.log("veena has the inventory") end
 			while require("luv").fs_stat(%q) do loop.sleep(0.1) end
 		end
 		assert(loadfile "contrib/datanode/datanode.lua")(...)]]
@@ -592,6 +592,7 @@ describe("data nodes", function()
 			shell(c, "touch b1/stall")
 			veena(c, 0, "backup", c.dir .. "/backup")
 			restore(c)
+			wait_logged("veena has the inventory") -- The hold does not wait for a broker without partitions.
 			eventually(20000, "the hold ends", function() return veena(c, 0, "recovery", "finish") end)
 			datanodes.kill(c, "b1")
 			shell(c, "rm b1/stall")

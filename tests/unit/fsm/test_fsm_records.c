@@ -724,23 +724,6 @@ static void test_the_files_of_a_deleted_topic_are_stale(void **state)
 	expect(r, "conflict");
 }
 
-static void test_a_topic_that_is_adopted_twice_gets_a_new_epoch(void **state)
-{
-	struct rig *r = *state;
-	uint64_t epoch = 0;
-	rig_migrate(r);
-	restore_with(r, 1);
-	for (int i = 0; i < 2; i++) {
-		report_other(r, "u", 1);
-		complete_all(r);
-		resolve_with(r, (struct reconcile_options){ .topic = S("u"), .topic_id = S(OTHER_ID) }, "new_topic");
-		assert_true(set_of(r, "u", 0).epoch > epoch);
-		epoch = set_of(r, "u", 0).epoch;
-		assert_int_equal(do_delete(r, "u", OTHER_ID), 0);
-		assert_int_equal(rig_do(r, CMD_RECOVERY_HOLD, &(struct cmd_recovery_hold){ r->index }), 0);
-	}
-}
-
 static void test_only_the_newest_deletions_are_remembered(void **state)
 {
 	struct rig *r = *state;
@@ -894,7 +877,6 @@ int main(void)
 		BOTH_CASES(test_a_late_inventory_does_not_cover_a_replaced_id),
 		BOTH_CASES(test_an_older_broker_reports_again_after_a_heartbeat),
 		BOTH_CASES(test_the_files_of_a_deleted_topic_are_stale),
-		MIGRATED_CASE(test_a_topic_that_is_adopted_twice_gets_a_new_epoch),
 		BOTH_CASES(test_only_the_newest_deletions_are_remembered),
 		BOTH_CASES(test_a_broker_has_missed_a_restore_until_it_registers),
 		BOTH_CASES(test_a_broker_that_missed_the_hold_gets_its_own),

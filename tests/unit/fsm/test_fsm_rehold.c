@@ -200,6 +200,23 @@ static void test_a_missing_log_shows_which_records_are_at_risk(void **state)
 	assert_int_equal(count, 1);
 }
 
+static void test_a_topic_that_is_adopted_twice_gets_a_new_epoch(void **state)
+{
+	struct rig *r = *state;
+	uint64_t epoch = 0;
+	const struct inventory_item log = { S("u"), S(OTHER_ID), 0, 1, .leo = 4 };
+	restore_with(r, 1);
+	for (int i = 0; i < 2; i++) {
+		assert_int_equal(send_item(r, "b2", log), 0);
+		complete_all(r);
+		resolve_with(r, (struct reconcile_options){ .topic = S("u"), .topic_id = S(OTHER_ID) }, "new_topic");
+		assert_true(set_of(r, "u", 0).epoch > epoch);
+		epoch = set_of(r, "u", 0).epoch;
+		assert_int_equal(do_delete(r, "u", OTHER_ID), 0);
+		assert_int_equal(rig_do(r, CMD_RECOVERY_HOLD, &(struct cmd_recovery_hold){ r->index }), 0);
+	}
+}
+
 static void test_a_late_log_of_a_partition_that_was_added_again_is_adopted(void **state)
 {
 	struct rig *r = *state;
@@ -275,6 +292,7 @@ int main(void)
 		MIGRATED_CASE(test_a_second_late_broker_keeps_its_replica),
 		MIGRATED_CASE(test_a_second_late_broker_that_fails_is_not_awaited),
 		MIGRATED_CASE(test_a_missing_log_shows_which_records_are_at_risk),
+		MIGRATED_CASE(test_a_topic_that_is_adopted_twice_gets_a_new_epoch),
 		MIGRATED_CASE(test_a_late_log_of_a_partition_that_was_added_again_is_adopted),
 		MIGRATED_CASE(test_a_silent_leader_keeps_its_lease_and_its_log),
 		MIGRATED_CASE(test_a_rehold_of_another_version_is_refused),

@@ -143,7 +143,10 @@ for _, name in ipairs { "the example broker", "the data node" } do
 				assert.not_matches("b2 cannot serve", f:health())
 				f.sh:ok("veena moves set single/0 b2")
 				eventually("the move completes", function() return f:partition("single").owner_id == "b2" end)
-				assert.is_true(f:count("b2", "single") >= f:count("b1", "single"))
+				-- The data node installs its staged copy only after the move has completed.
+				eventually("the copy is installed", function() return read(f:path("b2", "single")) end)
+				local source = assert(read(f:path("b1", "single")))
+				assert.equal(source, read(f:path("b2", "single")):sub(1, #source))
 			end)
 		else
 			pending("restarts on a full disk: this needs a user namespace")

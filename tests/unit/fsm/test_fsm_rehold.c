@@ -217,6 +217,29 @@ static void test_a_topic_that_is_adopted_twice_gets_a_new_epoch(void **state)
 	}
 }
 
+static void test_an_adopted_id_whose_name_was_reused_gets_a_new_epoch(void **state)
+{
+	struct rig *r = *state;
+	const struct str members[] = { S("b1"), S("b2") };
+	const struct cmd_recovery_resume resume = { .topic = S("t"), .expect_id = S(ID), .replicas = { members, 2 } };
+	const struct cmd_topic_replicas replicate = { S("t"), S(OTHER_ID), .replicas = { 2, true } };
+	const struct cmd_replicas_place place = { S("t"), S(OTHER_ID), 0, { members, 2 } };
+	const struct cmd_recovery_topic adopt = { S("t"), S(ID), true, S(OTHER_ID), 1, 1 };
+	restore_with(r, 2);
+	complete_all(r);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_RESUME, &resume), 0);
+	const uint64_t served = set_of(r, "t", 0).epoch;
+
+	assert_int_equal(do_delete(r, "t", ID), 0);
+	assert_int_equal(do_create(r, "t", OTHER_ID, 1), 0);
+	assert_int_equal(rig_do(r, CMD_TOPIC_REPLICAS, &replicate), 0);
+	assert_int_equal(rig_do(r, CMD_REPLICAS_PLACE, &place), 0);
+	complete_all(r);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_TOPIC, &adopt), 0);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_RESUME, &resume), 0);
+	assert_true(set_of(r, "t", 0).epoch > served);
+}
+
 static void test_a_late_log_of_a_partition_that_was_added_again_is_adopted(void **state)
 {
 	struct rig *r = *state;
@@ -293,6 +316,7 @@ int main(void)
 		MIGRATED_CASE(test_a_second_late_broker_that_fails_is_not_awaited),
 		MIGRATED_CASE(test_a_missing_log_shows_which_records_are_at_risk),
 		MIGRATED_CASE(test_a_topic_that_is_adopted_twice_gets_a_new_epoch),
+		MIGRATED_CASE(test_an_adopted_id_whose_name_was_reused_gets_a_new_epoch),
 		MIGRATED_CASE(test_a_late_log_of_a_partition_that_was_added_again_is_adopted),
 		MIGRATED_CASE(test_a_silent_leader_keeps_its_lease_and_its_log),
 		MIGRATED_CASE(test_a_rehold_of_another_version_is_refused),

@@ -195,4 +195,18 @@ static UNUSED int finish(struct rig *r)
 	return rig_do(r, CMD_RECOVERY_FINISH, &(struct cmd_recovery_finish){ hold_of(r).evidence });
 }
 
+static UNUSED int set_replicas(struct rig *r, int64_t count)
+{
+	return rig_do(r, CMD_TOPIC_REPLICAS,
+	              &(struct cmd_topic_replicas){ S("t"), S(ID), .replicas = { count, true } });
+}
+
+static UNUSED int change_replicas(struct rig *r, const char *add, const char *remove)
+{
+	const struct cmd_replicas_change c = { S("t"),      S(ID),
+		                               0,           set_of(r, "t", 0).epoch,
+		                               str_of(add), .remove = str_of(remove) };
+	return rig_do(r, CMD_REPLICAS_CHANGE, &c);
+}
+
 #endif /* TESTS_SUPPORT_RECOVERY_RIG_H */

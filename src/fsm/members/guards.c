@@ -64,11 +64,13 @@ static int check_down(struct apply *a, struct str id)
 	return may_write && !SIM_FAULT("lost-ignores-lease") ? FSM_LEASE_ACTIVE : 0;
 }
 
-/* A leader sends its first report only after it has collected every acknowledged write. */
+/* A leader sends its first report only after it has collected every acknowledged write. No report is awaited from one
+ * that has not registered since a restore. */
 static bool has_taken_over(struct store_txn *txn, const struct fsm_partition *p)
 {
 	const uint32_t partition = (uint32_t)p->at.partition;
-	return p->leader.len && !fsm_replica_is_in_doubt(txn, p->leader, p->at.topic, partition) &&
+	return p->leader.len && !fsm_member_missed_restore(txn, p->leader) &&
+	       !fsm_replica_is_in_doubt(txn, p->leader, p->at.topic, partition) &&
 	       !fsm_get_condition(txn, REPLICA_UNCONFIRMED, p->leader, p->at.topic, partition, NULL);
 }
 
@@ -90,6 +92,8 @@ static bool may_have_last_copy(struct store_txn *txn, struct str id, const struc
 		struct fsm_broker b;
 		if (fsm_get_broker(txn, r->id, &b) != 0)
 			return true;
+		if (fsm_member_missed_restore(txn, r->id))
+			b.status = FSM_BROKER_SILENT;
 		down += !is_own && b.status != FSM_BROKER_ACTIVE;
 		silent += b.status == FSM_BROKER_SILENT && (!is_own || fsm_replica_is_complete(r));
 		filled += is_own || !r->coming;

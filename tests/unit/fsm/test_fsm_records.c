@@ -1,6 +1,5 @@
 /* No acknowledged record is lost around restarts, operator commands and recovery. */
 #include "fsm/members/steps.h"
-#include "fsm/serving/former.h"
 #include "tests/support/recovery_rig.h"
 
 #define FEATURES (BROKER_LEASE | BROKER_MIN_IN_SYNC | BROKER_FENCING | BROKER_LOG_ENDS | BROKER_PROTOCOL_3)
@@ -67,20 +66,6 @@ static uint64_t log_epoch(struct rig *r)
 {
 	const struct fsm_replicas set = set_of(r, "t", 0);
 	return fsm_log_epoch(&set);
-}
-
-static int set_replicas(struct rig *r, int64_t count)
-{
-	return rig_do(r, CMD_TOPIC_REPLICAS,
-	              &(struct cmd_topic_replicas){ S("t"), S(ID), .replicas = { count, true } });
-}
-
-static int change_replicas(struct rig *r, const char *add, const char *remove)
-{
-	const struct cmd_replicas_change c = { S("t"),      S(ID),
-		                               0,           set_of(r, "t", 0).epoch,
-		                               str_of(add), .remove = str_of(remove) };
-	return rig_do(r, CMD_REPLICAS_CHANGE, &c);
 }
 
 static int start_move(struct rig *r, const char *from, const char *to)
@@ -356,35 +341,6 @@ static void test_dropping_replicas_is_checked_at_apply(void **state)
 	restart(r, "b2");
 	assert_string_equal(assignment(r, "t", 0), ": b1 b2");
 	assert_int_equal(change_replicas(r, "", "b2"), FSM_LAST_IN_SYNC);
-}
-
-static void test_a_leader_that_missed_the_restore_may_need_its_followers(void **state)
-{
-	struct rig *r = *state;
-	const struct cmd_member_register m = { S("b1"), S("h:1"), .session = S(ID) };
-	const struct cmd_broker_register c = { .member = &m, .features = BROKER_QUORUM_ACKS, .lease_ms = 1000 };
-	create(r, 3);
-	assert_int_equal(rig_do(r, CMD_BROKER_REGISTER_4, &c), 0);
-	restore(r);
-	resolve_with(r, (struct reconcile_options){ .leader = S("b1") }, "unreported");
-	assert_int_equal(set_replicas(r, 1), FSM_OWNER_DOWN);
-	assert_int_equal(change_replicas(r, "", "b2"), 0);
-	assert_true(fsm_find_former(rig_read(r), (struct fsm_former){ S("t"), 0, S("b2") }, NULL));
-}
-
-static void test_a_removed_member_is_not_a_former_replica(void **state)
-{
-	struct rig *r = *state;
-	const struct cmd_member_register m = { S("b1"), S("h:1"), .session = S(ID) };
-	const struct cmd_broker_register c = { .member = &m, .features = BROKER_QUORUM_ACKS, .lease_ms = 1000 };
-	restore_with(r, 2);
-	assert_int_equal(rig_do(r, CMD_BROKER_REGISTER_4, &c), 0);
-	for (size_t i = 0; i < BROKERS; i++)
-		report_log(r, brokers[i], 0, 1, 5);
-	assert_int_equal(do_remove(r, "b4"), 0);
-	resolve(r, "agrees");
-	assert_true(fsm_find_former(rig_read(r), (struct fsm_former){ S("t"), 0, S("b3") }, NULL));
-	assert_false(fsm_find_former(rig_read(r), (struct fsm_former){ S("t"), 0, S("b4") }, NULL));
 }
 
 static void test_an_unassigned_checkpoint_of_an_earlier_epoch_is_at_risk(void **state)
@@ -855,8 +811,6 @@ int main(void)
 		BOTH_CASES(test_lost_is_checked_at_apply),
 		BOTH_CASES(test_an_early_handover_voids_a_planned_forced_move),
 		BOTH_CASES(test_dropping_replicas_is_checked_at_apply),
-		MIGRATED_CASE(test_a_leader_that_missed_the_restore_may_need_its_followers),
-		MIGRATED_CASE(test_a_removed_member_is_not_a_former_replica),
 		MIGRATED_CASE(test_an_unassigned_checkpoint_of_an_earlier_epoch_is_at_risk),
 		MIGRATED_CASE(test_a_late_checkpoint_is_at_risk_although_its_member_was_added),
 		MIGRATED_CASE(test_a_new_hold_keeps_the_followers_that_were_serving),

@@ -250,6 +250,9 @@ static int unassign_topic(struct apply *a, const struct topic *old, struct str n
 		rc = ask_for_reports(a, old, p);
 	if (rc == 0)
 		rc = recovery_on_id_replaced(a, old, next_id);
+	/* The logs of the old id are now at risk, which a finish that is already planned has not seen. */
+	if (rc == 0 && format_of(a) >= FSM_FORMAT_5)
+		rc = recovery_note_evidence(a);
 	for (uint32_t p = 0; rc == 0 && p < old->partitions; p++) {
 		struct place before;
 		rc = load_place(a, old->name, p, &before);

@@ -622,6 +622,21 @@ static raft_index replace_id(struct rig *r, const char *from, const char *to)
 	return r->index;
 }
 
+static void test_replacing_an_id_voids_a_planned_finish(void **state)
+{
+	struct rig *r = *state;
+	const struct str b1 = S("b1");
+	const struct cmd_recovery_resume resume = { .topic = S("t"), .expect_id = S(OTHER_ID), .replicas = { &b1, 1 } };
+	restore_with(r, 1);
+	report(r, "b1", 1, 5);
+	complete_all(r);
+	resolve(r, "agrees");
+	const struct cmd_recovery_finish planned = { hold_of(r).evidence };
+	replace_id(r, ID, OTHER_ID);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_RESUME, &resume), 0);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_FINISH, &planned), FSM_RECOVERY_CHANGED);
+}
+
 static void test_a_late_inventory_does_not_cover_a_replaced_id(void **state)
 {
 	struct rig *r = *state;
@@ -829,6 +844,7 @@ int main(void)
 		BOTH_CASES(test_an_older_brokers_leftover_proves_nothing),
 		BOTH_CASES(test_a_name_and_a_replaced_id_keep_their_records),
 		BOTH_CASES(test_a_late_inventory_does_not_cover_a_replaced_id),
+		MIGRATED_CASE(test_replacing_an_id_voids_a_planned_finish),
 		BOTH_CASES(test_an_older_broker_reports_again_after_a_heartbeat),
 		BOTH_CASES(test_the_files_of_a_deleted_topic_are_stale),
 		BOTH_CASES(test_only_the_newest_deletions_are_remembered),

@@ -250,9 +250,6 @@ static int unassign_topic(struct apply *a, const struct topic *old, struct str n
 		rc = ask_for_reports(a, old, p);
 	if (rc == 0)
 		rc = recovery_on_id_replaced(a, old, next_id);
-	/* The logs of the old id are now at risk, which a finish that is already planned has not seen. */
-	if (rc == 0 && format_of(a) >= FSM_FORMAT_5)
-		rc = recovery_note_evidence(a);
 	for (uint32_t p = 0; rc == 0 && p < old->partitions; p++) {
 		struct place before;
 		rc = load_place(a, old->name, p, &before);
@@ -311,6 +308,9 @@ static int adopt_topic(struct apply *a, const void *command)
 	rc = tokens_on_adoption(a, &hold);
 	if (rc == 0)
 		rc = tombstone_remove(a, c->topic, c->id);
+	/* Logs of a replaced or deleted id may now be at risk, which a finish that is already planned has not seen. */
+	if (rc == 0 && format_of(a) >= FSM_FORMAT_5)
+		rc = recovery_note_evidence(a);
 	if (rc == 0)
 		rc = c->exists ? change_topic(a, c, &old) : create_topic(a, c);
 	for (uint32_t p = str_eq(old.id, c->id) ? (uint32_t)old.partitions : 0; rc == 0 && p < c->partitions; p++)

@@ -627,10 +627,12 @@ static void test_replacing_an_id_voids_a_planned_finish(void **state)
 	struct rig *r = *state;
 	const struct str b1 = S("b1");
 	const struct cmd_recovery_resume resume = { .topic = S("t"), .expect_id = S(OTHER_ID), .replicas = { &b1, 1 } };
+	/* The adoption removes this tombstone and adds a mark, so the number of recovery rows stays the same. */
+	assert_int_equal(do_create(r, "t", OTHER_ID, 1), 0);
+	assert_int_equal(do_delete(r, "t", OTHER_ID), 0);
 	restore_with(r, 1);
 	report(r, "b1", 1, 5);
 	complete_all(r);
-	resolve(r, "agrees");
 	const struct cmd_recovery_finish planned = { hold_of(r).evidence };
 	replace_id(r, ID, OTHER_ID);
 	assert_int_equal(rig_do(r, CMD_RECOVERY_RESUME, &resume), 0);

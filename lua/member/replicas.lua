@@ -183,6 +183,7 @@ function replicas.advance(p, leo)
     lead.leo, lead.start = leo, leo
     lead.high_watermark = leo -- A new leader must assume that its whole log was acknowledged.
     for _, follower in pairs(lead.followers) do
+      follower.caught_up = loop.now() -- Until now, writes waited for this leader's takeover, and not for the follower.
       if follower.leo then
         note_position(lead, follower, false, JOIN_LAG_S)
       end

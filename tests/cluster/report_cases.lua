@@ -77,6 +77,29 @@ function cases.writes_wait_for_a_needed_follower_that_was_set_aside_since_it_reg
 	end
 end
 
+function cases.a_slow_takeover_is_not_the_lag_of_a_follower()
+	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = view.new(),
+		session = { takes_lag = true, terms = { heartbeat_ms = 3000, lease_ms = 9000 } },
+		report_due = { wait = coroutine.yield, notify = nothing } }
+	local p = { node = node, epoch = 1, term = "1", lead = replicas.new_lead(), is_current = yes, may_write = yes,
+		assignment = { version = 1, owner_id = "b1",
+			replicas = { { id = "b1", in_sync = true }, { id = "b2", in_sync = true } } } }
+	local lags, turn = {}, coroutine.wrap(replicas.run)
+	api.request = function(_, _, _, request)
+		for _, report in ipairs(request.body.reports) do
+			lags[#lags + 1] = report.replica == "b2" and report.lag_ms or nil
+		end
+	end
+	now = 0
+	replicas.read_assignment(p)
+	for _, second in ipairs { 20, 23 } do -- The driver needs 20 seconds to open its log.
+		now = second
+		replicas.advance(p, 5)
+		turn(node)
+	end
+	assert(table.concat(lags, ", ") == "0, 3000", table.concat(lags, ", "))
+end
+
 for name, case in pairs(cases) do
 	local ok, problem = pcall(case)
 	print(ok and "ok" or "failed", name, problem or "")

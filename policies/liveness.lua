@@ -17,7 +17,7 @@
 local liveness = {
   -- `veena policy set liveness NAME=VALUE` overrides these.
   params = {
-    set_aside_slow = true, -- false: a slow broker is reported in health, but keeps its place
+    set_aside_slow = true, -- false: a slow or crashing broker is reported in health, but keeps its place
   },
   use_review = true, -- A policy that also has `judge` needs this, or the core does not call its `review`.
 }
@@ -171,6 +171,44 @@ local function review_set_aside(cluster, member, evidence, verdict)
   end
 end
 
+-- ---- A broker in a crash loop is set aside until it stays up ----
+
+local CRASH_LOOP_FAILURES = 6
+
+-- veena takes longer to notice the crash of a broker that is set aside, which would hurt a partition that needs it.
+local function is_needed(cluster, member)
+  return any_partition(cluster, member.id, function(assignment)
+    local others = 0
+    for _, replica in ipairs(assignment.replicas or {}) do
+      others = others + (replica.in_sync and replica.id ~= member.id and 1 or 0)
+    end
+    return assignment.replicas and others < 2
+  end)
+end
+
+-- The core applies no delay while most brokers keep failing. The others are then no better than this one.
+local function is_delayed(member)
+  for _, measure in ipairs(member.withheld and member.withheld.measures or {}) do
+    if measure.name == "delay" then
+      return true
+    end
+  end
+  return false
+end
+
+-- Each crash of an in-sync replica pauses writes, so such a broker must stay up for a period before it rejoins.
+local function review_crash_loop(cluster, member, evidence, verdict)
+  local period = period_s(cluster)
+  local has_just_crashed = evidence.crash_age_s and evidence.crash_age_s < period / 2
+  if not (has_just_crashed and evidence.failures >= CRASH_LOOP_FAILURES and is_delayed(member)) then
+    return
+  end
+  local has_longer_measure = evidence.set_aside.active and evidence.set_aside.for_s > period
+  if not has_longer_measure and not is_needed(cluster, member) then
+    verdict.set_aside = { for_s = period, reason = "it keeps crashing" }
+  end
+end
+
 -- ---- A move without progress is given up ----
 
 local function review_moves(cluster, evidence, limits, verdict)
@@ -216,9 +254,13 @@ function liveness.review(cluster, member, evidence, limits)
   if member.kind == "worker" then
     return verdict -- It has no replicas, and expires with its lease.
   end
+  local may_set_aside = cluster.params.set_aside_slow ~= false
+  if may_set_aside then
+    review_crash_loop(cluster, member, evidence, verdict)
+  end
   if evidence.set_aside.active then
     review_set_aside(cluster, member, evidence, verdict)
-  elseif evidence.slow and cluster.params.set_aside_slow ~= false then
+  elseif evidence.slow and may_set_aside then
     review_slow(cluster, member, evidence, limits, verdict)
   end
   review_moves(cluster, evidence, limits, verdict)

@@ -246,6 +246,51 @@ describe("a member that keeps failing", function()
   end)
 end)
 
+describe("a broker in a crash loop", function()
+  local function crash(t, times, ...)
+    for _ = 1, times do
+      for _, id in ipairs{ ... } do
+        t:crash(id)
+      end
+      t:advance(4)
+    end
+    return t
+  end
+
+  local function is_set_aside(t)
+    return t.cluster:evidence().b2.set_aside.active
+  end
+
+  it("is set aside from its sixth failure, until it has stayed up for a period", function()
+    local t = crash(veena.timeline({}, fleet(3)), 5, "b2")
+    assert.equal(3, count_in_sync(t.cluster, "b2"))
+    for _ = 1, 5 do
+      assert.equal(0, count_in_sync(crash(t, 1, "b2").cluster, "b2"))
+    end
+    assert.is_true(is_set_aside(t:advance(5)))
+    assert.equal(3, count_in_sync(t:advance(3).cluster, "b2"))
+  end)
+
+  it("keeps its place if a partition needs it", function()
+    assert.is_false(is_set_aside(crash(veena.timeline({}, fleet(3, { replicas = 2 })), 8, "b2")))
+  end)
+
+  it("keeps its place if most brokers keep crashing", function()
+    local t = crash(veena.timeline({}, fleet(3)), 8, "b1")
+    assert.is_false(is_set_aside(crash(t, 8, "b2")))
+  end)
+
+  it("keeps its place with set_aside_slow = false", function()
+    local off = { liveness = veena.shipped("liveness", { set_aside_slow = false }) }
+    assert.is_false(is_set_aside(crash(veena.timeline(off, fleet(3)), 8, "b2")))
+  end)
+
+  it("keeps the longer measure that it got for being slow", function()
+    local t = crash(veena.timeline({}, fleet(3)):slow("b2"):advance(11), 8, "b2")
+    assert.equal(60, t.cluster:evidence().b2.set_aside.for_s)
+  end)
+end)
+
 describe("a stalled move", function()
   local function moving(features)
     local c = fleet(4, { partitions = 1 }, features)

@@ -2,13 +2,18 @@
 #include "fsm/serving/former.h"
 #include "tests/support/recovery_rig.h"
 
+static void register_with_quorum_acks(struct rig *r, const char *id)
+{
+	const struct cmd_member_register m = { str_of(id), S("h:1"), .session = S(ID) };
+	const struct cmd_broker_register c = { .member = &m, .features = BROKER_QUORUM_ACKS, .lease_ms = 1000 };
+	assert_int_equal(rig_do(r, CMD_BROKER_REGISTER_4, &c), 0);
+}
+
 static void test_a_leader_that_missed_the_restore_may_need_its_followers(void **state)
 {
 	struct rig *r = *state;
-	const struct cmd_member_register m = { S("b1"), S("h:1"), .session = S(ID) };
-	const struct cmd_broker_register c = { .member = &m, .features = BROKER_QUORUM_ACKS, .lease_ms = 1000 };
 	create(r, 3);
-	assert_int_equal(rig_do(r, CMD_BROKER_REGISTER_4, &c), 0);
+	register_with_quorum_acks(r, "b1");
 	restore(r);
 	resolve_with(r, (struct reconcile_options){ .leader = S("b1") }, "unreported");
 	assert_int_equal(set_replicas(r, 1), FSM_OWNER_DOWN);
@@ -19,10 +24,8 @@ static void test_a_leader_that_missed_the_restore_may_need_its_followers(void **
 static void test_a_removed_member_is_not_a_former_replica(void **state)
 {
 	struct rig *r = *state;
-	const struct cmd_member_register m = { S("b1"), S("h:1"), .session = S(ID) };
-	const struct cmd_broker_register c = { .member = &m, .features = BROKER_QUORUM_ACKS, .lease_ms = 1000 };
 	restore_with(r, 2);
-	assert_int_equal(rig_do(r, CMD_BROKER_REGISTER_4, &c), 0);
+	register_with_quorum_acks(r, "b1");
 	for (size_t i = 0; i < BROKERS; i++)
 		report_log(r, brokers[i], 0, 1, 5);
 	assert_int_equal(do_remove(r, "b4"), 0);
@@ -36,11 +39,8 @@ static void test_a_leader_that_missed_the_restore_has_not_taken_over(void **stat
 	struct rig *r = *state;
 	struct fsm_former where;
 	create(r, 3);
-	for (size_t i = 0; i < 3; i++) {
-		const struct cmd_member_register m = { str_of(brokers[i]), S("h:1"), .session = S(ID) };
-		const struct cmd_broker_register c = { .member = &m, .features = BROKER_QUORUM_ACKS, .lease_ms = 1000 };
-		assert_int_equal(rig_do(r, CMD_BROKER_REGISTER_4, &c), 0);
-	}
+	for (size_t i = 0; i < 3; i++)
+		register_with_quorum_acks(r, brokers[i]);
 	restore(r);
 	resolve_with(r, (struct reconcile_options){ .leader = S("b1") }, "unreported");
 	assert_true(fsm_find_uncopied_writes(rig_read(r), S("b2"), &where));

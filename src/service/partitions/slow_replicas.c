@@ -11,8 +11,13 @@ static uint64_t period_ms(const struct svc *s)
 
 void svc_note_wait(struct svc *s, struct fsm_wait wait)
 {
+	/* A leader may count its own slow takeover as its followers' lag, so one report must not set a follower aside.
+	 */
+	const uint64_t longest_ms = str_eq(wait.leader, wait.replica) ? wait.lag_ms : period_ms(s) / 2;
+	const uint64_t span_ms = wait.lag_ms < longest_ms ? wait.lag_ms : longest_ms;
+
 	wait.last_ms = fsm_steady_ms(s->shared->fsm);
-	wait.first_ms = wait.last_ms > wait.lag_ms ? wait.last_ms - wait.lag_ms : 0;
+	wait.first_ms = wait.last_ms > span_ms ? wait.last_ms - span_ms : 0;
 	fsm_note_wait(s->shared->reports, &wait, period_ms(s));
 }
 

@@ -81,6 +81,17 @@ static void test_sampled_lag_of_a_released_redis_agent_is_not_evidence(void **st
 	assert_true(MEMBER_HAS(3, "set_aside"));
 }
 
+static void test_one_report_of_a_long_lag_sets_no_follower_aside(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	report_with(3, 5, 5, 5, ",'lag_ms':12000");
+	hear("123", 4);
+	assert_false(MEMBER_HAS(3, "set_aside"));
+	hold_up_writes(3, 12000);
+	assert_true(MEMBER_HAS(3, "set_aside"));
+}
+
 static void test_one_bad_link_sets_neither_end_aside(void **state)
 {
 	(void)state;
@@ -239,6 +250,7 @@ int main(void)
 		TEST(test_measure_outlasts_an_election_and_expires_during_a_pause),
 		TEST(test_uncordon_ends_a_measure),
 		TEST(test_sampled_lag_of_a_released_redis_agent_is_not_evidence),
+		TEST(test_one_report_of_a_long_lag_sets_no_follower_aside),
 		TEST(test_one_bad_link_sets_neither_end_aside),
 		TEST(test_mixed_cluster_sets_no_broker_aside),
 		TEST(test_reason_is_shown_until_the_member_returns),

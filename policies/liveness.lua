@@ -152,8 +152,9 @@ local function review_slow(cluster, member, evidence, limits, verdict)
     return
   end
   -- The broker is tried again after six periods. Each trial that fails holds up writes, so the time doubles.
+  local last_s = evidence.set_aside.count > 0 and evidence.set_aside.for_s or 0
   verdict.set_aside = {
-    for_s = back_off(6 * period_s(cluster), evidence.set_aside.count, 5),
+    for_s = math.min(math.max(2 * last_s, 6 * period_s(cluster)), 192 * period_s(cluster)),
     reason = ("writes to %s/%d waited %.1f s for it"):format(slow.topic, slow.partition, slow.wait_s),
   }
 end
@@ -175,14 +176,22 @@ end
 
 local CRASH_LOOP_FAILURES = 6
 
+local function is_replicated(assignment)
+  return assignment.replicas ~= nil
+end
+
 -- veena takes longer to notice the crash of a broker that is set aside, which would hurt a partition that needs it.
 local function is_needed(cluster, member)
+  local suspects = cluster:evidence()
   return any_partition(cluster, member.id, function(assignment)
     local others = 0
     for _, replica in ipairs(assignment.replicas or {}) do
-      others = others + (replica.in_sync and replica.id ~= member.id and 1 or 0)
+      local is_slow = suspects[replica.id] and suspects[replica.id].slow
+      if replica.id ~= member.id and replica.in_sync and not is_slow then
+        others = others + 1
+      end
     end
-    return assignment.replicas and others < 2
+    return is_replicated(assignment) and others < math.max(2, cluster:topic(assignment.topic).min_in_sync or 1)
   end)
 end
 
@@ -204,8 +213,8 @@ local function review_crash_loop(cluster, member, evidence, verdict)
     return
   end
   local has_longer_measure = evidence.set_aside.active and evidence.set_aside.for_s > period
-  if not has_longer_measure and not is_needed(cluster, member) then
-    verdict.set_aside = { for_s = period, reason = "it keeps crashing" }
+  if not has_longer_measure and any_partition(cluster, member.id, is_replicated) and not is_needed(cluster, member) then
+    verdict.set_aside = { for_s = period, reason = "it keeps crashing, so read its log" }
   end
 end
 
@@ -254,7 +263,7 @@ function liveness.review(cluster, member, evidence, limits)
   if member.kind == "worker" then
     return verdict -- It has no replicas, and expires with its lease.
   end
-  local may_set_aside = cluster.params.set_aside_slow ~= false
+  local may_set_aside = cluster.params.set_aside_slow ~= false and limits.slow_after_s ~= math.huge
   if may_set_aside then
     review_crash_loop(cluster, member, evidence, verdict)
   end

@@ -268,11 +268,25 @@ describe("a broker in a crash loop", function()
       assert.equal(0, count_in_sync(crash(t, 1, "b2").cluster, "b2"))
     end
     assert.is_true(is_set_aside(t:advance(5)))
-    assert.equal(3, count_in_sync(t:advance(3).cluster, "b2"))
+    assert.is_false(is_set_aside(t:advance(1)))
+    assert.equal(3, count_in_sync(t:advance(1).cluster, "b2"))
   end)
 
   it("keeps its place if a partition needs it", function()
-    assert.is_false(is_set_aside(crash(veena.timeline({}, fleet(3, { replicas = 2 })), 8, "b2")))
+    for _, topic in ipairs{ { replicas = 1 }, { replicas = 2 }, { replicas = 3, min_in_sync = 3 } } do
+      assert.is_false(is_set_aside(crash(veena.timeline({}, fleet(3, topic)), 8, "b2")))
+    end
+  end)
+
+  it("returns if another replica turns slow", function()
+    local t = crash(crash(veena.timeline({}, fleet(3)), 8, "b2"):slow("b3"), 6, "b2")
+    assert.same({ 3, 0 }, { count_in_sync(t.cluster, "b2"), count_in_sync(t.cluster, "b3") })
+  end)
+
+  it("is set aside for the usual time if it later turns slow", function()
+    local t = crash(veena.timeline({}, fleet(3)), 12, "b2"):advance(60):slow("b2"):advance(15)
+    assert.equal(60, t.cluster:evidence().b2.set_aside.for_s)
+    assert.equal(120, t:advance(90).cluster:evidence().b2.set_aside.for_s)
   end)
 
   it("keeps its place if most brokers keep crashing", function()
@@ -280,8 +294,11 @@ describe("a broker in a crash loop", function()
     assert.is_false(is_set_aside(crash(t, 8, "b2")))
   end)
 
-  it("keeps its place with set_aside_slow = false", function()
+  it("keeps its place if a slow broker would", function()
     local off = { liveness = veena.shipped("liveness", { set_aside_slow = false }) }
+    assert.is_false(is_set_aside(crash(veena.timeline(off, fleet(3)), 8, "b2")))
+    off.liveness = policy([[
+      return { review = function(c, m, e) return shipped.review(c, m, e, { slow_after_s = math.huge }) end }]])
     assert.is_false(is_set_aside(crash(veena.timeline(off, fleet(3)), 8, "b2")))
   end)
 

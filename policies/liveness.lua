@@ -141,6 +141,11 @@ local function why_futile(cluster, member, evidence)
   end
 end
 
+-- The count returns to 0 after six hours without the measure.
+local function last_set_aside_s(evidence)
+  return evidence.set_aside.count > 0 and evidence.set_aside.for_s or 0
+end
+
 local function review_slow(cluster, member, evidence, limits, verdict)
   local slow = evidence.slow
   if slow.for_s < (limits.slow_after_s or math.max(period_s(cluster), 2)) then
@@ -152,9 +157,8 @@ local function review_slow(cluster, member, evidence, limits, verdict)
     return
   end
   -- The broker is tried again after six periods. Each trial that fails holds up writes, so the time doubles.
-  local last_s = evidence.set_aside.count > 0 and evidence.set_aside.for_s or 0
   verdict.set_aside = {
-    for_s = math.min(math.max(2 * last_s, 6 * period_s(cluster)), 192 * period_s(cluster)),
+    for_s = math.min(math.max(2 * last_set_aside_s(evidence), 6 * period_s(cluster)), 192 * period_s(cluster)),
     reason = ("writes to %s/%d waited %.1f s for it"):format(slow.topic, slow.partition, slow.wait_s),
   }
 end
@@ -212,9 +216,9 @@ local function review_crash_loop(cluster, member, evidence, verdict)
   if not (has_just_crashed and evidence.failures >= CRASH_LOOP_FAILURES and is_delayed(member)) then
     return
   end
-  local has_longer_measure = evidence.set_aside.active and evidence.set_aside.for_s > period
-  if not has_longer_measure and any_partition(cluster, member.id, is_replicated) and not is_needed(cluster, member) then
-    verdict.set_aside = { for_s = period, reason = "it keeps crashing, so read its log" }
+  local was_slow = last_set_aside_s(evidence) > period -- It then stays with the longer times of the rule above.
+  if not was_slow and any_partition(cluster, member.id, is_replicated) and not is_needed(cluster, member) then
+    verdict.set_aside = { for_s = period, reason = "it keeps crashing" }
   end
 end
 

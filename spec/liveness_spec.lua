@@ -305,6 +305,7 @@ describe("a broker in a crash loop", function()
   it("keeps the longer measure that it got for being slow", function()
     local t = crash(veena.timeline({}, fleet(3)):slow("b2"):advance(11), 8, "b2")
     assert.equal(60, t.cluster:evidence().b2.set_aside.for_s)
+    assert.equal(120, crash(t, 15, "b2").cluster:evidence().b2.set_aside.for_s)
   end)
 end)
 

@@ -21,6 +21,7 @@ const (
 	maxLineBytes   = 16 << 20 // JSON can take six bytes for one
 	longPoll       = 400 * time.Millisecond
 	requestTimeout = 3 * time.Second
+	timeoutTicks   = 6
 )
 
 type request struct {
@@ -97,8 +98,6 @@ func (c *caller) close() {
 }
 
 func (c *caller) exchange(ctx context.Context, addr string, req request) (resp response, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	if c.conn == nil || c.conn.addr != addr {
 		c.close()
 		conn, err := dialer.DialContext(ctx, "tcp", addr)
@@ -115,13 +114,24 @@ func (c *caller) exchange(ctx context.Context, addr string, req request) (resp r
 		}
 		done <- err
 	}(c.conn)
-	select {
-	case err = <-done:
-	case <-ctx.Done():
-		c.close()
-		<-done
-		err = ctx.Err()
+	// Count the timeout in ticks. A ticker drops missed ticks, so a pause of this process counts as one. A deadline
+	// would discard a response that arrived during the pause, and report a healthy peer as unreachable.
+	ticker := time.NewTicker(requestTimeout / timeoutTicks)
+	defer ticker.Stop()
+	for ticks := 0; err == nil; {
+		select {
+		case err = <-done:
+			return resp, err
+		case <-ctx.Done():
+			err = ctx.Err()
+		case <-ticker.C:
+			if ticks++; ticks == timeoutTicks {
+				err = context.DeadlineExceeded
+			}
+		}
 	}
+	c.close()
+	<-done
 	return resp, err
 }
 

@@ -41,10 +41,9 @@ func selectCells() (cells []cell) {
 	return cells
 }
 
-func main() {
-	flag.Parse()
-	rand.Seed(time.Now().UnixNano()) // Only for the fleets' addresses.
-	cells, slots, failed := selectCells(), make(chan struct{}, *jobs), 0
+// runCells runs that many cells at a time, and prints their results.
+func runCells(cells []cell, atATime int) (failed int) {
+	slots := make(chan struct{}, atATime)
 	var mu sync.Mutex
 	var running sync.WaitGroup
 	for _, c := range cells {
@@ -65,6 +64,22 @@ func main() {
 		time.Sleep(500 * time.Millisecond) // Fleets that start together would slow each other down.
 	}
 	running.Wait()
+	return failed
+}
+
+func main() {
+	flag.Parse()
+	rand.Seed(time.Now().UnixNano()) // Only for the fleets' addresses.
+	cells := selectCells()
+	var shared, alone []cell
+	for _, c := range cells {
+		if c.needsIdleMachine() {
+			alone = append(alone, c)
+		} else {
+			shared = append(shared, c)
+		}
+	}
+	failed := runCells(shared, *jobs) + runCells(alone, 1)
 	fmt.Printf("%d passed, %d failed\n", len(cells)-failed, failed)
 	if failed > 0 || len(cells) == 0 {
 		os.Exit(1)

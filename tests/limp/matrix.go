@@ -22,6 +22,10 @@ func (c cell) String() string {
 	return strings.Join(names, "+")
 }
 
+// Such a broker runs for 30 ms between long pauses. If other fleets took the CPU in those moments, several pauses would
+// merge into one, and the cell would test a different fault in each run.
+func (c cell) needsIdleMachine() bool { return c.matches(`(leader|follower|move-\w+)/cpu/slowest`) }
+
 func parseCell(name string) (c cell) {
 	for _, one := range strings.Split(name, "+") {
 		words := strings.Split(one, "/")

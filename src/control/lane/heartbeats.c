@@ -220,6 +220,27 @@ static void suspend_lease_timer(struct heard *h, uint64_t ms)
 	h->lease.invalid_since_ms += h->lease.invalid_since_ms ? ms : 0;
 }
 
+/* Times one entry after another, and returns how long the current one has taken. The error is at most one update
+ * interval, since both ends are seen at the next update. */
+static uint64_t time_commit(struct heartbeats *all, const struct lane_view *lv, bool led, uint64_t now_ms)
+{
+	const uint64_t taken_ms = all->applied < all->timed_index ? elapsed_ms(all->timed_since_ms, now_ms) : 0;
+	if (!led || lv->view.index >= all->timed_index) {
+		all->timed_index = lv->status.last_index;
+		all->timed_since_ms = now_ms;
+	}
+	return taken_ms;
+}
+
+/* A broker cannot renew its lease while commits take longer than the timeout of its heartbeats. Pausing its timer is
+ * not enough then, because the timer runs for a moment at each commit, and those moments add up. */
+static void restart_lease_timer(struct heard *h, uint64_t now_ms)
+{
+	if (h->lease.invalid_since_ms)
+		h->lease.invalid_since_ms += elapsed_ms(h->lease.invalid_since_ms, now_ms);
+	h->lease.invalid_for_ms = 0;
+}
+
 static bool is_new_heartbeat(const struct heard *h, const struct heard *before)
 {
 	return fsm_broker_is_known(&h->broker) && h->broker.lease.from != before->broker.lease.from;
@@ -238,6 +259,7 @@ void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t no
 	struct heard *items = read_members(lv, &count);
 	const bool listened = was_listening(all, lv, now_ms), led = lv->view.term && lv->view.term == all->term;
 	const bool is_late = led && atomic_load(&all->watches_late);
+	const bool is_commit_slow = time_commit(all, lv, led, now_ms) >= timing.lease_ms / 3;
 	pthread_mutex_lock(&all->lock);
 	for (struct heard *h = items; h < items + count; h++) {
 		const struct heard *before = heartbeats_find(all, str_of(h->id));
@@ -251,6 +273,8 @@ void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t no
 			count_arrival(h, before, lv, now_ms);
 			if (!led)
 				suspend_lease_timer(h, gap_ms - excused_ms);
+			else if (is_commit_slow)
+				restart_lease_timer(h, now_ms);
 			if (is_new_heartbeat(h, before))
 				all->broker_heard_ms = now_ms;
 		}

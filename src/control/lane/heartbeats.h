@@ -68,6 +68,8 @@ struct heartbeats {
 	_Atomic uint64_t paused_ms; /* and for how long all deadlines have been paused. */
 	struct member_timing timing;
 	raft_index applied, appended; /* At the last update. */
+	raft_index timed_index;       /* The entry whose commit is being timed. */
+	uint64_t timed_since_ms;      /* The update that first saw that entry. */
 	_Atomic bool stalled;         /* See control_set_stalled. */
 	_Atomic bool watches_late;    /* See control_set_watches_late. */
 };

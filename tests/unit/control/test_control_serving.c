@@ -181,6 +181,36 @@ static void test_leader_without_a_lease(void **state)
 	assert_false(MEMBER_HAS(1, "fault"));
 }
 
+/* Each round applies the heartbeats that have waited, while the next entry takes `commit_ms`. */
+static void hear_with_slow_commits(const char *deaf, const char *others, int rounds, int commit_ms)
+{
+	for (int i = 0; i < rounds; i++) {
+		for (const char *b = deaf; *b; b++)
+			assert_int_equal(call(*b - '0', SVC_MEMBER_HEARTBEAT, "{'lease_valid':false}"), 200);
+		for (const char *b = others; *b; b++)
+			assert_int_equal(call(*b - '0', SVC_MEMBER_HEARTBEAT, "{}"), 200);
+		for (int ms = 0; ms < commit_ms; ms += 100) {
+			world.status.last_index = world.index + 1;
+			run(100);
+		}
+	}
+}
+
+static void test_lease_lost_to_slow_commits_is_not_a_fault(void **state)
+{
+	(void)state;
+	start(NEW, NULL);
+	for (int commit_ms = 3300; commit_ms < 8000; commit_ms += 700) {
+		hear_with_slow_commits("123", "", 30, commit_ms);
+		assert_false(HEALTH_HAS("broker_fault"));
+	}
+	hear_without_lease("1", "23", 1); /* The leader is the last to get its lease back. */
+	hear("123", 2);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear_with_slow_commits("1", "23", 10, 1500); /* These are fast enough for a heartbeat. */
+	assert_true(MEMBER_HAS(1, "no_lease"));
+}
+
 static void test_takeover_that_makes_no_progress(void **state)
 {
 	(void)state;
@@ -621,6 +651,7 @@ int main(void)
 		TEST(test_handovers_slow_down_when_every_replica_fails),
 		TEST(test_deleted_topic_leaves_no_conditions),
 		TEST(test_leader_without_a_lease),
+		TEST(test_lease_lost_to_slow_commits_is_not_a_fault),
 		TEST(test_takeover_that_makes_no_progress),
 		TEST(test_older_broker_has_no_deadline),
 		TEST(test_crash_is_detected),

@@ -53,8 +53,8 @@ local function has_alarm(node, code)
 end
 
 -- A broker that only makes HTTP requests. Returns a function that posts in its session, and the registration.
-local function register(node, id, query)
-	local r = node:post("/v1/cluster/members" .. (query or ""), { id = id, addr = "127.0.0.1:1" }, 201).json
+local function register(node, id, query, tags)
+	local r = node:post("/v1/cluster/members" .. (query or ""), { id = id, addr = "127.0.0.1:1", tags = tags }, 201).json
 	return function(action, body, want)
 		return node:post(("/v1/cluster/members/%s/%s"):format(id, action), body or "{}", want or 200,
 			{ ["X-Veena-Session"] = id .. ":" .. r.session, ["Content-Type"] = "application/json" }).json
@@ -275,6 +275,29 @@ describe("the recovery hold", function()
 		assert.equal("owner", confirm(node, old, "b1", 200).as)
 		assert.equal(7200000, node:get("/v1/topics/t", 200).json.retention_ms)
 	end)
+
+	for _, action in ipairs { "adopt", "release" } do
+		harness.case("keeps a topic in the pool of its newest log, with " .. action, ALONE, function(c)
+			local node = c.nodes[1]
+			local function log(topic, leo, partition) return stored({ topic = topic, topic_id = OTHER_ID }, leo, partition) end
+			veena(c, 0, "settings", "set", "pool_tag=tier")
+			local plain, gold = register(node, "b1"), register(node, "b2", nil, { tier = "gold", rack = "a" })
+			veena(c, 0, "topics", "create", "known", "--partitions", "1", "--labels", "tier=silver")
+			veena(c, 0, "recovery", "hold")
+			plain("inventory", { partitions = { log("hot", 0, 1), log("cold", 9) }, complete = true })
+			gold("inventory", { partitions = { log("hot", 7, 1), log("cold", 3), log("known", 5) }, complete = true })
+
+			veena(c, 0, "recovery", action)
+			veena(c, 0, "recovery", action, "known", "--id", OTHER_ID)
+			local function labels(topic) return node:get("/v1/topics/" .. topic, 200).json.labels or {} end
+			assert.same({ tier = "gold" }, labels("hot"))
+			assert.same({}, labels("cold"))
+			assert.same({ tier = "silver" }, labels("known"))
+			assert.equal("b2", datanodes.get(c, "/v1/topics/hot/partitions/1").owner_id)
+			eventually(5000, "the unreported partition is placed", function() return row(c, "hot").owner_id ~= "" end)
+			assert.equal("b2", row(c, "hot").owner_id)
+		end)
+	end
 end)
 
 describe("the last reachable replica", function()

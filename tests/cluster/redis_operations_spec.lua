@@ -7,6 +7,8 @@ local release = require "cluster.release"
 local socket = require "socket"
 local proc, eventually, call, tool = harness.proc, harness.eventually, redis.call, redis.tool
 
+local VEENA = os.getenv("VEENA") or "build/veena"
+
 -- The balancer would interrupt an import, by moving the leadership back after a failover.
 local function create(c)
 	datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
@@ -315,6 +317,26 @@ exec redis-server "$@"
 		release.run("cd %s && rm -r appendonlydir && cp %s/backup/old-0.rdb dump.rdb", redis.dir(c, "r2"), c.dir)
 		redis.start(c, "r2")
 		redis.wait_logged(c, "r2", "dump.rdb is not this shard's data")
+	end)
+
+	redis.case("serve a deleted topic again, beside a broker of another pool", function(c)
+		local function veena(words)
+			return release.run("%s %s", table.concat(datanodes.command(c, VEENA, "admin", "--yes"), " "), words)
+		end
+		veena("settings set pool_tag=driver")
+		datanodes.start(c, "b1")
+		eventually(30000, "b1 registers", function() return datanodes.get(c, "/v1/cluster/members/b1") end)
+		redis.begin(c, 2, function(agent) agent.flags = { "--keep-s", "600" } end)
+		veena("topics create kv --partitions 1 --replicas 2 --labels driver=redis")
+		confirm(c, { "SET", "k", "kept" })
+		local id = redis.row(c).topic_id
+
+		veena("topics delete kv")
+		veena("recovery hold")
+		eventually(30000, "the adoption", function() return pcall(veena, "recovery adopt kv --id " .. id) end)
+		veena("recovery finish")
+		assert.same({ driver = "redis" }, datanodes.get(c, "/v1/topics/kv").labels)
+		assert.equal("kept", call(confirm(c, { "SET", "later", 1 }), { "GET", "k" }))
 	end)
 
 	redis.case("use TLS for clients, replication and discovery", function(c)

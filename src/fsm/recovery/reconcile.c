@@ -35,6 +35,8 @@ struct incarnation {
 	bool adopts;                     /* those partitions are planned, */
 	struct cmd_recovery_topic adopt; /* by this command, */
 	bool adopt_visited;              /* which goes with the first of them */
+
+	const struct inventory_row *newest; /* of `rows`; NULL if the metadata has a topic of this name */
 };
 
 const char *difference_name(enum difference_kind kind)
@@ -90,6 +92,7 @@ static int visit_partition(struct walk *w, struct incarnation *t, uint32_t parti
 	} else if (!known && t->adopts) {
 		survey_plan_resume(&s);
 		d->adopt = t->adopt_visited ? NULL : &t->adopt;
+		d->newest_member = t->newest ? t->newest->member : STR_LIT("");
 		t->adopt_visited = true;
 	} else if (known || t->unknown == DIFFERENCE_DIVERGED ? !survey_classify_served(&s) : rows.count == 0) {
 		return 0;
@@ -99,24 +102,28 @@ static int visit_partition(struct walk *w, struct incarnation *t, uint32_t parti
 
 /* ---- one topic name ---- */
 
-/* Several logs of an unreplicated partition are the traces of a move. Older brokers stamp only replicated logs. */
-static uint32_t infer_replicas(struct rows rows)
+/* `rows` must not be empty. */
+static const struct inventory_row *find_newest(struct rows rows)
 {
-	struct fsm_log_end newest = { 0 };
-	bool replicated = true;
-	size_t most = 1;
-	for (size_t i = 0; i < rows.count; i++) {
-		const struct fsm_log *log = &rows.items[i].log;
-		if (fsm_log_end_cmp(log->end, newest) > 0) {
-			newest = log->end;
-			replicated = newest.epoch > 0 && !log->unreplicated;
-		}
+	const struct inventory_row *newest = rows.items;
+	for (size_t i = 1; i < rows.count; i++) {
+		if (fsm_log_end_cmp(rows.items[i].log.end, newest->log.end) > 0)
+			newest = &rows.items[i];
 	}
+	return newest;
+}
+
+/* Several logs of an unreplicated partition are the traces of a move. Older brokers stamp only replicated logs. */
+static uint32_t infer_replicas(struct rows rows, const struct fsm_log *newest)
+{
+	const bool all_empty = newest->end.epoch == 0 && newest->end.leo == 0;
+	const bool replicated = all_empty || (newest->end.epoch > 0 && !newest->unreplicated);
+	size_t most = 1;
 	while (rows.count && replicated) {
 		const size_t count = take_group(&rows, true).count;
 		most = count > most ? count : most;
 	}
-	return most > 1 || (replicated && newest.epoch > 0) ? resume_count_replicas(most) : 1;
+	return most > 1 || (replicated && !all_empty) ? resume_count_replicas(most) : 1;
 }
 
 static int visit_incarnation(struct walk *w, struct incarnation *t)
@@ -124,8 +131,10 @@ static int visit_incarnation(struct walk *w, struct incarnation *t)
 	struct rows rest = t->rows;
 	int rc = 0;
 	t->adopt.id = t->id;
-	if (!t->adopt.exists)
-		t->adopt.replicas = infer_replicas(rest);
+	if (!t->adopt.exists) {
+		t->newest = find_newest(rest);
+		t->adopt.replicas = infer_replicas(rest, &t->newest->log);
+	}
 	if (rest.count && rest.items[rest.count - 1].partition >= t->adopt.partitions)
 		t->adopt.partitions = rest.items[rest.count - 1].partition + 1;
 	w->partitions += t->adopt.partitions;

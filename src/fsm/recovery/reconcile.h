@@ -54,6 +54,7 @@ struct difference {
 	const struct cmd_topic_replicas *raise; /* for CMD_RECOVERY_REPLICAS */
 	const struct cmd_recovery_resume *resume;
 	const struct cmd_recovery_rehold *rehold;
+	struct str newest_member; /* If `adopt` creates the topic: the member with its newest log, in any partition. */
 	bool is_held_again;
 	bool is_missing; /* `logs` has one log, which is at risk and which its member no longer reports. */
 	bool can_choose; /* An operator can have the partition resume from a log at risk, by naming its member. */

@@ -5,7 +5,9 @@
 #include <inttypes.h>
 
 #include "base/fault.h"
+#include "fsm/members/tags.h"
 #include "fsm/recovery/reconcile.h"
+#include "service/fleet.h"
 #include "service/reads.h"
 #include "service/write.h"
 
@@ -46,6 +48,8 @@ struct survey {
 	const struct svc_request *rq;
 	struct store_txn *txn; /* of the current step */
 	struct fsm_recovery hold;
+	struct fsm_fleet fleet;
+	struct arena arena;
 	struct json_list waiting, differences, deletable, witnesses;
 	struct json_list needed; /* those of `waiting` whose records a finish could lose */
 	uint64_t counts[DIFFERENCE_COUNT];
@@ -134,6 +138,22 @@ static void plan_rehold(struct survey *s, const struct difference *d)
 		entry_builder_add(&s->commands, CMD_RECOVERY_REHOLD, d->rehold);
 }
 
+/* Brokers do not report a topic's labels. Without the one that names its pool, the rebalance would at once move an
+ * adopted topic to brokers of another kind, such as a Redis shard to one that does not run Redis. */
+static void plan_pool_label(struct survey *s, const struct difference *d)
+{
+	const struct str tag = str_of(s->fleet.values[FSM_FLEET_POOL_TAG]);
+	struct fsm_member_extra member;
+
+	if (tag.len == 0 || fsm_get_member_extra(s->txn, d->newest_member, &member) != 0)
+		return;
+	const struct str_pair label = { tag, fsm_find_tag(member.tags, tag, &s->arena) };
+
+	if (label.value.len > 0)
+		entry_builder_add(&s->commands, CMD_TOPIC_LABELS,
+		                  &(struct cmd_topic_labels){ d->topic, d->topic_id, { .items = &label, .count = 1 } });
+}
+
 static void plan_commands(struct survey *s, const struct difference *d)
 {
 	const enum svc_op op = s->rq->op;
@@ -149,6 +169,8 @@ static void plan_commands(struct survey *s, const struct difference *d)
 		return;
 	if (d->adopt)
 		entry_builder_add(&s->commands, CMD_RECOVERY_TOPIC, d->adopt);
+	if (d->adopt && !d->adopt->exists)
+		plan_pool_label(s, d);
 	if (d->raise)
 		entry_builder_add(&s->commands, CMD_RECOVERY_REPLICAS, d->raise);
 	entry_builder_add(&s->commands, CMD_RECOVERY_RESUME, d->resume);
@@ -241,6 +263,7 @@ static void survey_fini(struct survey *s)
 	buf_fini(&s->deletable.items);
 	entry_builder_fini(&s->commands);
 	buf_fini(&s->position);
+	arena_fini(&s->arena);
 }
 
 static int survey(struct svc *svc, struct store_txn *txn, const struct svc_request *rq, const struct recovery_body *b,
@@ -272,7 +295,9 @@ static int survey(struct svc *svc, struct store_txn *txn, const struct svc_reque
 	else
 		s->partial = !rq->dry_run && rq->op != SVC_RECOVERY_GET;
 	options.skip_settled = s->partial && !finds_late_logs;
-	rc = list_waiting(svc, txn, s);
+	rc = svc_get_fleet(txn, &s->arena, &s->fleet);
+	if (rc == 0)
+		rc = list_waiting(svc, txn, s);
 	return rc ? rc : fsm_reconcile(txn, &options);
 }
 

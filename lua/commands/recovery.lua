@@ -128,6 +128,19 @@ local function absent_member_step(report)
   end
 end
 
+-- An operator's hold usually serves to undo a delete. The deleted topic's logs do not count as at risk, so `finish`
+-- must not be the only step that is shown, even before the brokers have reported those logs.
+---@param report table
+---@return string
+local function undo_step(report)
+  local undo = "undo a delete with `veena recovery adopt TOPIC --id ID`"
+  if #report.waiting_for == 0 then
+    return ("%s, or %s"):format(undo, last_step(report))
+  end
+  return ("wait for those members; then %s, or run `veena recovery finish`; if a member cannot report, use `release` "
+    .. "in place of `adopt`%s"):format(undo, #members_at_risk(report) > 0 and ", and `finish --accept-data-loss`" or "")
+end
+
 local function next_step(report)
   local counts, reason = report.counts, reason_of(report)
   local absent_step = absent_member_step(report)
@@ -147,9 +160,8 @@ local function next_step(report)
     return "choose an id with `veena recovery adopt TOPIC --id ID`"
   elseif absent_step then
     return absent_step
-  elseif reason == "operator" and counts.stale then
-    return (#report.waiting_for > 0 and "wait for those members; then " or "")
-      .. "undo a delete with `veena recovery adopt TOPIC --id ID`, or run `veena recovery finish`"
+  elseif reason == "operator" and (counts.stale or #report.waiting_for > 0) then
+    return undo_step(report)
   elseif #members_at_risk(report) > 0 then
     return "wait for those members; if they cannot report, run `veena recovery finish --accept-data-loss`"
   end

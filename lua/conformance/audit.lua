@@ -1,6 +1,7 @@
 -- Brings out damage that a fault has left in a broker's memory or stamps, and that equal values would hide.
 
 local conversation = require "veena.conformance.conversation"
+local history = require "veena.conformance.history"
 local readers = require "veena.conformance.readers"
 local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
@@ -83,6 +84,15 @@ local function dated_writes(p)
   return writes
 end
 
+-- Fails if the log lacks the writes themselves. An inventory that lacks them too is then no fault of the stamps.
+local function check_values(w, b, p, writes)
+  w.writing = false -- An adapter's `read` may need a log that has stopped growing.
+  local lost = history.find_lost(writes, steps.read_log(w, b, p))
+  if lost then
+    w:fail(("%s on %s %s"):format(p.name, b.id, lost))
+  end
+end
+
 local function check_inventory(w, b, p, expected)
   local item, a = audit.find_item(b, p), expected.assignment
   if not item then
@@ -91,6 +101,10 @@ local function check_inventory(w, b, p, expected)
   local problem = check_item(item, expected.writes) or
     expected.writes[1] and (item.unreplicated or false) ~= (a.replicas == nil) and "with the wrong `unreplicated`"
   if problem then
+    -- Only an unreplicated log is compared, because a follower may truncate its log as a result of wrong stamps.
+    if not a.replicas then
+      check_values(w, b, p, expected.writes)
+    end
     w:fail(("%s described %s %s"):format(b.id, p.name, problem), "epochs")
   end
 end

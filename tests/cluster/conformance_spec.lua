@@ -126,6 +126,17 @@ describe("the conformance tester", function()
 		assert(not missed[1], table.concat(missed))
 	end)
 
+	-- Without a consumer, nothing in the background finds the loss before the scenario's own checks do.
+	harness.case("blames the move for records that its target lacks", NO_CLUSTER, function(c)
+		local adapter = write_adapter(c, ("local a = dofile %q; a.consume, a.linearizable = nil; return a"):format(EXAMPLE))
+		local env = { "EXAMPLE_BROKER=" .. BIN .. "broken-broker", "BROKEN_RULE=truncate a leftover before a copy" }
+		local status, out = select(2, start(c, env, adapter, "--json", "--scenario", "diverged-copy"))()
+		assert.equal(1, status, out)
+		local result = json.decode(out).results[1]
+		assert.matches("lost %d+ of %d+ acknowledged values", result.message)
+		assert.equal("move", result.rule.name)
+	end)
+
 	harness.case("has a documented rule and a broken broker for each scenario", NO_CLUSTER, function(c)
 		local scenarios, rules = list_scenarios(c), {}
 		for heading in harness.read("docs/reference/protocol.md"):gmatch("\n### (%d+%. [^\n]+)") do

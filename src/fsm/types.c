@@ -84,6 +84,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_RECOVERY_TOPIC] = fsm_recovery_topic,
 	[CMD_RECOVERY_REHOLD] = fsm_recovery_rehold,
 	[CMD_RECOVERY_RESUME] = fsm_recovery_resume,
+	[CMD_RECOVERY_PROVISIONAL] = fsm_recovery_provisional,
 	[CMD_RECOVERY_FINISH] = fsm_recovery_finish,
 	[CMD_BROKER_REGISTER] = fsm_broker_register,
 	[CMD_BROKER_HEARTBEAT] = fsm_broker_heartbeat,

@@ -158,7 +158,8 @@
 	X(SERVER_VACATE, 158, "vacate server", cmd_name, cmd_member_name_type)                                         \
 	X(STORE_CLAIM, 159, "store claim", cmd_store_claim, cmd_store_claim_type)                                      \
 	X(BROKER_PORTS, 160, "broker ports", cmd_broker_ports, cmd_broker_ports_type)                                  \
-	X(TOPIC_OPTIONS, 161, "topic options", cmd_topic_options, cmd_topic_options_type)
+	X(TOPIC_OPTIONS, 161, "topic options", cmd_topic_options, cmd_topic_options_type)                              \
+	X(RECOVERY_PROVISIONAL, 162, "provisional resume", cmd_recovery_resume, cmd_recovery_provisional_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -167,7 +168,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 161 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 162 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

@@ -101,6 +101,16 @@ static const struct field recovery_resume_fields[] = {
 const struct record_type cmd_recovery_resume_type =
     RECORD_TYPE("recovered partition", cmd_recovery_resume, recovery_resume_fields);
 
+static const struct field recovery_provisional_fields[] = {
+	FIELD(STR, cmd_recovery_resume, topic, "topic", 0),
+	FIELD(STR, cmd_recovery_resume, expect_id, "expect_id", FIELD_OMITEMPTY),
+	FIELD(U32, cmd_recovery_resume, partition, "partition", 0),
+	FIELD(STR_LIST, cmd_recovery_resume, replicas, "replicas", FIELD_OMITEMPTY),
+	FIELD(STR_LIST, cmd_recovery_resume, in_sync, "in_sync", FIELD_OMITEMPTY),
+};
+const struct record_type cmd_recovery_provisional_type =
+    RECORD_TYPE("provisional resume", cmd_recovery_resume, recovery_provisional_fields);
+
 static const struct field recovery_rehold_fields[] = {
 	FIELD(STR, cmd_recovery_rehold, topic, "topic", 0),
 	FIELD(STR, cmd_recovery_rehold, expect_id, "expect_id", FIELD_OMITEMPTY),

@@ -63,18 +63,17 @@ struct cmd_recovery_topic {
 	uint32_t replicas; /* of a new topic */
 };
 
-/* Puts a held partition back into service. */
+/* Puts a held partition back into service. CMD_RECOVERY_PROVISIONAL does so before the leader has reported, and that
+ * report can hold the partition again; see fsm/recovery/provisional.c. */
 struct cmd_recovery_resume {
 	struct str topic, expect_id;
 	uint32_t partition;
 	struct str_list replicas; /* the leader first; empty: leave the partition to placement */
 	struct str_list in_sync;
+	/* Only in CMD_RECOVERY_RESUME: */
 	bool reported; /* every in-sync replica must still report this log end: */
 	uint64_t epoch, leo;
 };
-/* Since format 6, this `leo` without `reported` requires the leader to report at least one record later. Otherwise
- * the partition is held again; see fsm/recovery/provisional.c. */
-#define RESUME_LEO_PROVISIONAL 1
 
 /* Holds a partition in service again, because `member` has reported a log that it resumed without. */
 struct cmd_recovery_rehold {
@@ -109,7 +108,8 @@ static inline bool recovery_list_has(const struct str_list *list, struct str id)
 
 extern const struct record_type inventory_item_type, cmd_inventory_type, cmd_member_seen_type, cmd_recovery_begin_type;
 extern const struct record_type cmd_recovery_topic_type, cmd_recovery_resume_type, cmd_recovery_finish_type;
-extern const struct record_type held_partition_type, log_epoch_type, cmd_inventory_3_type;
+extern const struct record_type held_partition_type, log_epoch_type, cmd_inventory_3_type,
+    cmd_recovery_provisional_type;
 extern const struct record_type cmd_member_seen_4_type, cmd_recovery_hold_type, cmd_recovery_rehold_type;
 
 #endif /* MODEL_RECOVERY_H */

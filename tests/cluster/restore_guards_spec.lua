@@ -89,6 +89,15 @@ describe("a release while a broker has not reported", function()
 		assert.same({ "b2", "b2" }, { site:row("moved").owner_id, site:row("late").owner_id })
 	end)
 
+	harness.case("uses the ordinary resume before format 6",
+		{ nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "154" } }, function(c)
+			local site = begin(c, "b1")
+			site:create("t", 1, 1)
+			site:restore()
+			site.sh:ok("veena --yes recovery release", "0 still held")
+			assert.not_matches("before its leader", site.sh:ok("veena log", "resume t/0 on b1"))
+		end)
+
 	harness.case("starts a partition empty only once the loss is accepted, even on a named leader", ALONE, function(c)
 		local site = release(c)
 		for _, name in ipairs { "moved", "idle" } do
@@ -111,6 +120,9 @@ describe("a release while a broker has not reported", function()
 		site.sh:ok("veena --yes recovery release accepted --accept-data-loss")
 		site.sh:ok("veena --yes recovery release named --leader b3")
 		site.sh:ok("veena --yes recovery release", "0 still held")
+		local entries = site.sh:ok("veena log", "resume named/0 on b3 before its leader has reported")
+		assert.matches("resume accepted/0 on b1", entries)
+		assert.not_matches("resume accepted/0 on b1 before", entries)
 		site:report("b1", { log(rows.kept, 0, 5), log(rows.idle, 0, 0) })
 		site:report("b3", {})
 		for name, owner in pairs { kept = "b1", accepted = "b1", idle = "", moved = "", named = "" } do

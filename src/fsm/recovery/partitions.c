@@ -417,8 +417,6 @@ static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, s
 		rc = place_store(a, &before, now);
 	if (rc == 0)
 		rc = add_former_replicas(a, now, c->expect_id);
-	if (rc == 0)
-		rc = provisional_note(a, c);
 	fsm_touch(a, FSM_DOMAIN_ASSIGNMENTS);
 	return rc == 0 && held->pinned && now->owner.len ? place_pin(a, c->topic, c->partition, true) : rc;
 }

@@ -18,11 +18,13 @@ struct reported_mark {
 	bool awaits_others;
 };
 
-int provisional_note(struct apply *a, const struct cmd_recovery_resume *c)
+int fsm_recovery_provisional(struct apply *a, const void *command)
 {
+	const struct cmd_recovery_resume *c = command;
 	uint8_t key[STORE_KEY_MAX], place[STORE_KEY_MAX];
-	if (c->reported || c->leo != RESUME_LEO_PROVISIONAL || format_of(a) < FSM_FORMAT_6)
-		return 0;
+	const int rc = fsm_recovery_resume(a, c);
+	if (rc || is_judging(a))
+		return rc;
 	return fsm_put(a, STORE_X_RECOVERY, key_pair(key, MARK_PROVISIONAL, key_place(place, c->topic, c->partition)),
 	               c->expect_id.len ? c->expect_id : STR_LIT(""), 0);
 }

@@ -80,7 +80,7 @@ MUST_CHECK int recovery_check_name(struct apply *a, struct str topic);
 
 /* ---- provisional.c ---- */
 
-MUST_CHECK int provisional_note(struct apply *a, const struct cmd_recovery_resume *c);
+fsm_command_fn fsm_recovery_provisional;
 /* The member's inventory is complete. Holds the partitions again that it would start empty. */
 MUST_CHECK int provisional_on_inventory(struct apply *a, struct str member);
 

@@ -158,15 +158,15 @@ static void plan_pool_label(struct survey *s, const struct difference *d)
 }
 
 /* The leader's report may yet show that the partition would start empty. A partition that was held again has already
- * been served. */
+ * been served. Before format 6, some server may not know the provisional type. */
 static void plan_resume(struct survey *s, const struct difference *d)
 {
-	struct cmd_recovery_resume resume = *d->resume;
 	const bool is_guarded = s->rq->op == SVC_RECOVERY_RELEASE && !s->accepts_loss && s->waiting.count > 0;
 
-	if (is_guarded && !resume.reported && !d->is_held_again && fsm_get_format(s->txn) >= FSM_FORMAT_6)
-		resume.leo = RESUME_LEO_PROVISIONAL;
-	entry_builder_add(&s->commands, CMD_RECOVERY_RESUME, &resume);
+	if (is_guarded && !d->resume->reported && !d->is_held_again && fsm_get_format(s->txn) >= FSM_FORMAT_6)
+		entry_builder_add(&s->commands, CMD_RECOVERY_PROVISIONAL, d->resume);
+	else
+		entry_builder_add(&s->commands, CMD_RECOVERY_RESUME, d->resume);
 }
 
 static void plan_commands(struct survey *s, const struct difference *d, bool stays_held)

@@ -304,6 +304,30 @@ static void test_brokers_with_quorum_acks_are_not_held_again(void **state)
 	expect_no_rehold(*state);
 }
 
+/* Resumes t/0 on b1, which then reports no log while b2 is still awaited. */
+static bool is_held_after_empty_report(struct rig *r, enum command_type type)
+{
+	const struct str leader = S("b1");
+	/* Without `reported`, a log end has no meaning in either type. */
+	const struct cmd_recovery_resume resume = { S("t"), S(ID), .replicas = { &leader, 1 }, .leo = 1 };
+	restore_with(r, 1);
+	assert_int_equal(rig_do(r, type, &resume), 0);
+	assert_string_equal(assignment(r, "t", 0), "b1:");
+	assert_int_equal(rig_do(r, CMD_RECOVERY_PROVISIONAL, &resume), FSM_RECOVERY_CHANGED);
+	assert_int_equal(rig_do(r, CMD_INVENTORY, &(struct cmd_inventory){ leader, .complete = true }), 0);
+	return fsm_partition_is_held(rig_read(r), S("t"), 0);
+}
+
+static void test_an_empty_leader_undoes_a_provisional_resume(void **state)
+{
+	assert_true(is_held_after_empty_report(*state, CMD_RECOVERY_PROVISIONAL));
+}
+
+static void test_an_ordinary_resume_is_final(void **state)
+{
+	assert_false(is_held_after_empty_report(*state, CMD_RECOVERY_RESUME));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -322,6 +346,8 @@ int main(void)
 		MIGRATED_CASE(test_a_rehold_of_another_version_is_refused),
 		MIGRATED_CASE(test_older_brokers_are_not_held_again),
 		MIGRATED_CASE(test_brokers_with_quorum_acks_are_not_held_again),
+		MIGRATED_CASE(test_an_empty_leader_undoes_a_provisional_resume),
+		MIGRATED_CASE(test_an_ordinary_resume_is_final),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -60,9 +60,8 @@ void recovery_turn(struct passes *p, uint64_t now_ms)
 	const struct reconcile_options options = { .held_only = true, .visit = add_if_agreed, .arg = &batch };
 	if (!recovery_holds_partitions(p) || recovery_freezes_assignments(p))
 		return;
-	batch.awaits_brokers = expects_brokers(p, now_ms);
-	for (size_t i = 0; i < view->members->count; i++)
-		batch.awaits_brokers |= fsm_recovery_waits_for(view->txn, &view->members->rows[i]);
+	batch.awaits_brokers =
+	    expects_brokers(p, now_ms) || fsm_recovery_find_unreported(view->txn, view->members).len > 0;
 	if (batch.awaits_brokers && !fsm_recovery_has_reheld(view->txn))
 		return;
 	const int rc = fsm_reconcile(view->txn, &options);

@@ -29,24 +29,6 @@ int fsm_recovery_provisional(struct apply *a, const void *command)
 	               c->expect_id.len ? c->expect_id : STR_LIT(""), 0);
 }
 
-/* Returns 0 if some member that may store data has not reported, and otherwise ERR_NOTFOUND. */
-static int find_unreported_member(struct store_txn *txn)
-{
-	struct str id = STR_LIT(""), record;
-	int rc;
-	while ((rc = store_find(txn, STORE_X_MEMBER, id, id.len > 0, &id, NULL)) == 0) {
-		struct fsm_member_extra extra;
-		if (fsm_get_member_record(txn, id, &record) == ERR_NOTFOUND)
-			continue;
-		rc = fsm_get_member_extra(txn, id, &extra);
-		if (rc)
-			return rc;
-		if (extra.kind != FSM_KIND_WORKER && fsm_recovery_waits_for(txn, &(struct fsm_member){ .id = id }))
-			return 0;
-	}
-	return rc;
-}
-
 /* Fills in the partition that a mark names. ERR_NOTFOUND: the mark is obsolete. */
 static int load_marked(struct apply *a, struct str key, struct inventory_row *row, struct place *p)
 {
@@ -122,14 +104,16 @@ int provisional_on_inventory(struct apply *a, struct str member)
 {
 	char copy[STORE_KEY_MAX];
 	struct reported_mark mark = { .member = member };
+	const struct fsm_members *members;
 	struct str key;
 	int rc = recovery_find_prefix(a->txn, STORE_X_RECOVERY, MARK_PROVISIONAL, &key);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
-	rc = find_unreported_member(a->txn);
-	if (rc && rc != ERR_NOTFOUND)
+	rc = fsm_members_load(a->txn, &members);
+	if (rc)
 		return rc;
-	mark.awaits_others = rc == 0;
+	mark.awaits_others = fsm_recovery_find_unreported(a->txn, members).len > 0;
+	fsm_members_unref(members);
 	do {
 		/* Copy first: a write invalidates LMDB pointers. */
 		mark.key = (struct str){ memcpy(copy, key.p, key.len), key.len };

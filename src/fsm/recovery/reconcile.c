@@ -57,6 +57,14 @@ bool fsm_recovery_waits_for(struct store_txn *txn, const struct fsm_member *memb
 	return stores_data && !fsm_member_has_reported(txn, member->id) && !SIM_FAULT("recovery-does-not-wait");
 }
 
+struct str fsm_recovery_find_unreported(struct store_txn *txn, const struct fsm_members *members)
+{
+	for (size_t i = 0; i < members->count; i++)
+		if (fsm_recovery_waits_for(txn, &members->rows[i]))
+			return members->rows[i].id;
+	return STR_LIT("");
+}
+
 struct str fsm_recovery_blocks_growth(struct store_txn *txn, const struct fsm_members *members, struct str topic)
 {
 	struct fsm_recovery hold;
@@ -64,10 +72,7 @@ struct str fsm_recovery_blocks_growth(struct store_txn *txn, const struct fsm_me
 	if (fsm_get_recovery(txn, &hold) != 0 || !hold.restored || fsm_topic_is_stateless(txn, topic) ||
 	    fsm_get_replicas(txn, topic, 0, &first) != 0 || !recovery_has_resumed(&hold, &first))
 		return STR_LIT("");
-	for (size_t i = 0; i < members->count; i++)
-		if (fsm_recovery_waits_for(txn, &members->rows[i]))
-			return members->rows[i].id;
-	return STR_LIT("");
+	return fsm_recovery_find_unreported(txn, members);
 }
 
 /* Removes and returns the leading rows that share a topic id and, if `by_partition`, a partition. */

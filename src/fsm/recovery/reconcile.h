@@ -89,6 +89,8 @@ MUST_CHECK int fsm_reconcile(struct store_txn *txn, const struct reconcile_optio
 /* True if the member may store data and has not sent a complete inventory. Any such member blocks every held partition,
  * because any partition may have moved to it since the backup. */
 bool fsm_recovery_waits_for(struct store_txn *txn, const struct fsm_member *member);
+/* Returns the first such member, or an empty string. */
+struct str fsm_recovery_find_unreported(struct store_txn *txn, const struct fsm_members *members);
 /* Returns such a member if the topic is older than a restore, or an empty string. The topic may have grown since the
  * backup, so partitions that are added now could start empty although that member stores them. */
 struct str fsm_recovery_blocks_growth(struct store_txn *txn, const struct fsm_members *members, struct str topic);

@@ -1,0 +1,356 @@
+/* Turn the differences between metadata and inventories (fsm/recovery/reconcile.h) into a report and commands. */
+#include "service/recovery/survey.h"
+
+#include "fsm/members/tags.h"
+
+#define LISTED_MAX 1000 /* per list in a report; the counts cover everything */
+
+/* Counts an item. Returns true if the caller is to write it to `w`. */
+static bool list_add(struct json_list *list, struct json_writer *w)
+{
+	*w = (struct json_writer){ .out = &list->items, .comma = list->count > 0 };
+	return ++list->count <= LISTED_MAX;
+}
+
+static void put_list(struct json_writer *w, const char *name, const struct json_list *list)
+{
+	json_key(w, name);
+	json_begin_array(w);
+	buf_put(w->out, list->items.data, list->items.len);
+	json_end_array(w);
+}
+
+static void begin_partition(struct json_writer *w, const struct difference *d)
+{
+	json_begin_object(w);
+	json_field_cstr(w, "kind", difference_name(d->kind));
+	json_field_str(w, "topic", d->topic);
+	json_field_str(w, "topic_id", d->topic_id);
+	json_field_u64(w, "partition", d->partition);
+}
+
+static void end_log(struct json_writer *w, const struct reported_log *log)
+{
+	json_field_str(w, "member", log->member);
+	json_field_u64(w, "epoch", log->log.end.epoch);
+	json_field_u64(w, "leo", log->log.end.leo);
+	json_field_bool(w, "at_risk", log->at_risk);
+	if (log->at_risk)
+		json_field_u64(w, "at_risk_from", log->shared_end);
+	json_end_object(w);
+}
+
+static void put_difference(struct json_writer *w, const struct difference *d, bool would_start_empty)
+{
+	begin_partition(w, d);
+	if (d->restored_leader.len)
+		json_field_str(w, "restored_leader", d->restored_leader);
+	if (d->resume && d->resume->replicas.count)
+		json_field_str(w, "leader", d->resume->replicas.items[0]);
+	if (d->rehold)
+		json_field_str(w, "leader", d->rehold->member);
+	if (would_start_empty)
+		json_field_bool(w, "would_start_empty", true);
+	if (d->is_missing)
+		json_field_bool(w, "missing", true);
+	if (d->can_choose)
+		json_field_bool(w, "can_choose", true);
+	if (d->absent_member.len && !d->rehold)
+		json_field_str(w, "absent_member", d->absent_member);
+	json_key(w, "logs");
+	json_begin_array(w);
+	for (size_t i = 0; i < d->log_count; i++) {
+		json_begin_object(w);
+		end_log(w, &d->logs[i]);
+	}
+	json_end_array(w);
+	json_end_object(w);
+}
+
+static void plan_rehold(struct survey *s, const struct difference *d)
+{
+	s->more = reconcile_entry_is_full(&s->commands);
+	s->held_again += !s->more;
+	if (!s->more && !s->rq->dry_run)
+		entry_builder_add(&s->commands, CMD_RECOVERY_REHOLD, d->rehold);
+}
+
+/* Brokers do not report a topic's labels. Without the one that names its pool, the rebalance would at once move an
+ * adopted topic to brokers of another kind, such as a Redis shard to one that does not run Redis. */
+static void plan_pool_label(struct survey *s, const struct difference *d)
+{
+	const struct str tag = str_of(s->fleet.values[FSM_FLEET_POOL_TAG]);
+	struct fsm_member_extra member;
+
+	if (tag.len == 0 || fsm_get_member_extra(s->txn, d->newest_member, &member) != 0)
+		return;
+	const struct str_pair label = { tag, fsm_find_tag(member.tags, tag, &s->arena) };
+
+	if (label.value.len > 0)
+		entry_builder_add(&s->commands, CMD_TOPIC_LABELS,
+		                  &(struct cmd_topic_labels){ d->topic, d->topic_id, { .items = &label, .count = 1 } });
+}
+
+/* The leader's report may yet show that the partition would start empty. A partition that was held again has already
+ * been served. Before format 6, some server may not know the provisional type. */
+static void plan_resume(struct survey *s, const struct difference *d)
+{
+	const bool is_guarded = s->rq->op == SVC_RECOVERY_RELEASE && !s->accepts_loss && s->waiting.count > 0;
+
+	if (is_guarded && !d->resume->reported && !d->is_held_again && fsm_get_format(s->txn) >= FSM_FORMAT_6)
+		entry_builder_add(&s->commands, CMD_RECOVERY_PROVISIONAL, d->resume);
+	else
+		entry_builder_add(&s->commands, CMD_RECOVERY_RESUME, d->resume);
+}
+
+static void plan_commands(struct survey *s, const struct difference *d, bool stays_held)
+{
+	const enum svc_op op = s->rq->op;
+
+	if (d->rehold && op == SVC_RECOVERY_ADOPT)
+		plan_rehold(s, d);
+	if (!d->resume || s->hold.rolled_back || op == SVC_RECOVERY_GET ||
+	    (op == SVC_RECOVERY_ADOPT && (d->kind == DIFFERENCE_CONFLICT || d->kind == DIFFERENCE_ADOPTING)))
+		return;
+	if (stays_held && !d->adopt)
+		return;
+	s->more = reconcile_entry_is_full(&s->commands);
+	s->resumed += !s->more && !stays_held;
+	if (s->more || s->rq->dry_run)
+		return;
+	if (d->adopt)
+		entry_builder_add(&s->commands, CMD_RECOVERY_TOPIC, d->adopt);
+	if (d->adopt && !d->adopt->exists)
+		plan_pool_label(s, d);
+	if (stays_held)
+		return;
+	if (d->raise)
+		entry_builder_add(&s->commands, CMD_RECOVERY_REPLICAS, d->raise);
+	plan_resume(s, d);
+}
+
+/* The report must not list a log that a broker may delete under the hold. */
+static bool is_held(const struct survey *s, const struct difference *d, const struct reported_log *log)
+{
+	struct fsm_topic topic;
+
+	if (s->hold.keeps_all || log->at_risk)
+		return true;
+	const bool is_current =
+	    fsm_get_topic(s->txn, d->topic, &topic) == 0 && str_eq(fsm_topic_id(topic.record), d->topic_id);
+
+	return fsm_hold_keeps_topic(s->txn, &s->hold, d->topic, d->topic_id, is_current);
+}
+
+/* If a leader that has not reported stays away, an unclean election takes any follower, even an empty one. */
+static bool may_elect_empty_follower(struct survey *s, const struct difference *d)
+{
+	struct topic_extra options;
+
+	if (!d->resume || d->resume->reported || d->resume->replicas.count < 2)
+		return false;
+	return fsm_get_topic_extra(s->txn, d->topic, &s->arena, &options) == 0 && options.unclean;
+}
+
+static bool visit(void *arg, const struct difference *found)
+{
+	struct survey *s = arg;
+	struct difference shown = *found;
+	const struct difference *d = &shown;
+	const bool would_start_empty = s->waiting.count > 0 && (d->starts_empty || may_elect_empty_follower(s, d));
+	struct json_writer w;
+
+	if (would_start_empty && d->kind == DIFFERENCE_AGREES)
+		shown.kind = DIFFERENCE_UNREPORTED;
+	plan_commands(s, d, would_start_empty && s->rq->op == SVC_RECOVERY_RELEASE && !s->accepts_loss);
+	if (s->more && s->partial)
+		return false;
+	s->counts[d->kind]++;
+	s->would_start_empty += would_start_empty;
+	s->adoptable += d->rehold != NULL;
+	if (d->kind != DIFFERENCE_AGREES && d->kind != DIFFERENCE_STALE && list_add(&s->differences, &w))
+		put_difference(&w, d, would_start_empty);
+	for (size_t i = 0; i < d->log_count; i++) {
+		const struct reported_log *log = &d->logs[i];
+
+		s->at_risk += log->at_risk;
+		if (!log->kept && is_held(s, d, log) && list_add(&s->deletable, &w)) {
+			begin_partition(&w, d);
+			end_log(&w, log);
+		}
+	}
+	return true;
+}
+
+static void list_setting(struct survey *s, const struct topic_guesses *g, const char *name, uint64_t value,
+                         uint32_t reported)
+{
+	struct json_writer w;
+
+	if (!list_add(&s->settings, &w))
+		return;
+	json_begin_object(&w);
+	json_field_str(&w, "topic", g->topic);
+	json_field_cstr(&w, "setting", name);
+	json_field_u64(&w, "value", value);
+	if (reported)
+		json_field_u64(&w, "reported", reported);
+	json_field_u64(&w, "replicas", g->reported_replicas ? g->reported_replicas : g->replicas);
+	json_field_bool(&w, "is_adopted", g->is_created);
+	json_end_object(&w);
+}
+
+/* A setting leaves the list when an operator changes it. The settings can be behind the brokers only if
+ * they were restored or guessed, or were made for another topic of the same name. */
+static void list_settings(void *arg, const struct topic_guesses *g)
+{
+	struct survey *s = arg;
+	const bool may_be_behind =
+	    g->guessed_replicas ? g->guessed_replicas == g->replicas : s->hold.restored || g->has_new_id;
+	const uint32_t reported = may_be_behind ? g->reported_replicas : 0;
+	const bool has_only_pool_label =
+	    g->labels.count == 1 && str_is(g->labels.items[0].key, s->fleet.values[FSM_FLEET_POOL_TAG]);
+
+	if (g->is_created && s->waiting.count > 0)
+		list_setting(s, g, "partitions", g->partitions, 0);
+	if (reported || g->guessed_replicas == g->replicas)
+		list_setting(s, g, "replicas", g->replicas, reported);
+	if (g->min_in_sync == 1 && (reported || (g->guessed_replicas && g->replicas > 1)))
+		list_setting(s, g, "min_in_sync", 1, 0);
+	if (g->is_created && g->retention_ms == 0)
+		list_setting(s, g, "retention_ms", 0, 0);
+	if (g->is_created && (g->labels.count == 0 || has_only_pool_label))
+		list_setting(s, g, "labels", g->labels.count, 0);
+}
+
+static int list_waiting(struct svc *svc, struct store_txn *txn, struct survey *s)
+{
+	const struct fsm_members *members;
+	struct err e;
+	int rc = fsm_reader_members(&svc->reader, &members, &e);
+
+	for (size_t i = 0; rc == 0 && i < members->count; i++) {
+		const struct fsm_member *m = &members->rows[i];
+		const bool unreported = fsm_recovery_waits_for(txn, m);
+		struct json_writer w;
+
+		if (!unreported && !fsm_member_must_report_again(txn, m->id))
+			continue;
+		if (list_add(&s->waiting, &w))
+			json_put_str(&w, m->id);
+		s->unreported += unreported;
+		if (!fsm_recovery_can_end_without(txn, &s->hold, m->id) && list_add(&s->needed, &w))
+			json_put_str(&w, m->id);
+	}
+	return rc;
+}
+
+static int list_witnesses(struct store_txn *txn, struct survey *s)
+{
+	struct fsm_witness witness = { 0 };
+	struct json_writer w;
+	int rc;
+
+	while ((rc = fsm_next_witness(txn, &witness)) == 0 && list_add(&s->witnesses, &w)) {
+		json_begin_object(&w);
+		json_field_str(&w, "member", witness.member);
+		if (witness.user.len) {
+			json_field_str(&w, "user", witness.user);
+			json_field_u64(&w, "seen_index", witness.seen_index);
+			json_field_u64(&w, "log_index", witness.log_index);
+		}
+		json_end_object(&w);
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+void svc_survey_fini(struct survey *s)
+{
+	buf_fini(&s->witnesses.items);
+	buf_fini(&s->settings.items);
+	buf_fini(&s->waiting.items);
+	buf_fini(&s->needed.items);
+	buf_fini(&s->differences.items);
+	buf_fini(&s->deletable.items);
+	entry_builder_fini(&s->commands);
+	buf_fini(&s->position);
+	arena_fini(&s->arena);
+}
+
+int svc_survey_run(struct svc *svc, struct store_txn *txn, const struct svc_request *rq, const struct recovery_body *b,
+                   bool finds_late_logs, struct survey *s)
+{
+	struct reconcile_options options = {
+		.topic = b->topic,
+		.partition = b->partition,
+		.topic_id = b->topic_id,
+		.leader = rq->op == SVC_RECOVERY_ADOPT ? STR_LIT("") : b->leader,
+		.chosen = rq->op == SVC_RECOVERY_ADOPT ? b->leader : STR_LIT(""),
+		.replace = b->replace,
+		.keep_topics = rq->op == SVC_RECOVERY_FINISH,
+		.position = rq->op == SVC_RECOVERY_GET ? &s->position : NULL,
+		.visit = visit,
+		.visit_topic = list_settings,
+		.arg = s,
+	};
+
+	*s = (struct survey){ .rq = rq, .txn = txn, .accepts_loss = b->accept_data_loss };
+	int rc = fsm_get_recovery(txn, &s->hold);
+
+	if (rc == 0)
+		rc = list_witnesses(txn, s);
+	if (rc != 0 || !s->hold.index)
+		return rc;
+	/* A finish must see every risk, unless the loss is accepted and more requests will follow. */
+	if (rq->op == SVC_RECOVERY_FINISH)
+		s->partial = !rq->dry_run && b->accept_data_loss && s->hold.held > RECONCILE_COMMANDS_MAX;
+	else
+		s->partial = !rq->dry_run && rq->op != SVC_RECOVERY_GET;
+	options.skip_settled = s->partial && !finds_late_logs;
+	rc = svc_get_fleet(txn, &s->arena, &s->fleet);
+	if (rc == 0)
+		rc = list_waiting(svc, txn, s);
+	return rc ? rc : fsm_reconcile(txn, &options);
+}
+
+int svc_survey_continue(struct store_txn *txn, struct survey *s)
+{
+	s->txn = txn;
+	return fsm_reconcile(txn,
+	                     &(struct reconcile_options){
+				 .position = &s->position, .visit = visit, .visit_topic = list_settings, .arg = s });
+}
+
+void svc_survey_put_fields(struct json_writer *w, const struct survey *s)
+{
+	json_field_bool(w, "active", s->hold.index || s->hold.rolled_back);
+	if (s->hold.rolled_back)
+		json_field_cstr(w, "reason", "rollback");
+	else if (s->hold.index)
+		json_field_cstr(w, "reason", s->hold.restored ? "restore" : "load");
+	if (s->hold.rolled_back)
+		put_list(w, "witnesses", &s->witnesses);
+	if (s->hold.keeps_all)
+		json_field_bool(w, "all_deletions", true);
+	json_field_u64(w, "held", s->hold.held);
+	put_list(w, "waiting_for", &s->waiting);
+	put_list(w, "members_at_risk", &s->needed);
+	json_key(w, "counts");
+	json_begin_object(w);
+	for (int kind = 0; kind < DIFFERENCE_COUNT; kind++)
+		if (s->counts[kind])
+			json_field_u64(w, difference_name((enum difference_kind)kind), s->counts[kind]);
+	json_end_object(w);
+	put_list(w, "differences", &s->differences);
+	json_field_u64(w, "difference_count", s->differences.count);
+	put_list(w, "deletable", &s->deletable);
+	json_field_u64(w, "deletable_count", s->deletable.count);
+	put_list(w, "settings", &s->settings);
+	json_field_u64(w, "setting_count", s->settings.count);
+	json_field_u64(w, "at_risk", s->at_risk);
+	json_field_u64(w, "would_start_empty", s->would_start_empty);
+	json_field_u64(w, "resumed", s->resumed);
+	json_field_u64(w, "adoptable", s->adoptable);
+	json_field_u64(w, "held_again", s->held_again);
+	json_field_bool(w, "more", s->more);
+}

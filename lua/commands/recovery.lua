@@ -8,6 +8,7 @@ local tables = require "veena.commands.recovery_tables"
 local term = require "veena.term"
 
 local POLL_S, REHOLD_WAIT_S = 0.25, 30
+local RELEASE_WAIT_S = 10 -- The default of `failover_after_s`, after which a silent broker counts as down.
 
 local REASONS = {
   restore = "the state was restored, and no deletion is confirmed",
@@ -307,6 +308,48 @@ local function guards_empty_starts(c)
   return c:call("GET", "/v1/recovery").would_start_empty ~= nil
 end
 
+-- Could a release resume a partition on a leader that has not reported?
+---@param report table
+---@param partition integer? the only one that is released
+---@return boolean
+local function has_unreported_leader(report, partition)
+  local is_awaited = {}
+  for _, id in ipairs(report.waiting_for) do
+    is_awaited[id] = true
+  end
+  for _, d in ipairs(report.differences) do
+    if is_awaited[d.leader] and (not partition or d.partition == partition) then
+      return true
+    end
+  end
+  return report.difference_count > #report.differences
+end
+
+-- A broker that registers after a release leaves the in-sync sets, so it cannot take over from a leader that is down.
+-- A restore ends all sessions, and only waiting tells a running broker from one that is down. The last member needs no
+-- wait: either it is down, or no member is.
+---@param c table
+---@param body { topic: string?, partition: integer? }
+---@param wait_s integer
+local function await_running_brokers(c, body, wait_s)
+  local path = client.path("/v1/recovery", { topic = body.topic })
+  local report = client.try(c.call, c, "GET", path) -- The release itself reports an invalid request.
+  if not report or #report.waiting_for < 2 or not has_unreported_leader(report, body.partition) then
+    return
+  end
+  io.stderr:write(("veena: waiting up to %d s for the reports of %s, in case they are running\n")
+    :format(wait_s, table.concat(report.waiting_for, ", ")))
+  local deadline = os.time() + wait_s
+  repeat
+    term.sleep(POLL_S)
+    report = c:call("GET", path)
+  until #report.waiting_for < 2 or os.time() > deadline
+  if #report.waiting_for >= 2 and has_unreported_leader(report, body.partition) then
+    io.stderr:write(("veena: warning: %s did not report; a partition that resumes on one of them can stay offline "
+      .. "until that broker returns\n"):format(table.concat(report.waiting_for, ", ")))
+  end
+end
+
 local function hold(c, call)
   local body = { predecessor = call.options.predecessor }
   if not body.predecessor and can_hold_all(c) then
@@ -394,6 +437,7 @@ return function(verb, kit)
     options = {
       { name = "leader", kind = "text", help = "The member that has the newest log" }, ID,
       { name = "accept-data-loss", kind = "flag", help = "Also resume partitions that could start empty" },
+      { name = "wait-s", kind = "integer", help = "How long to wait for brokers that may be running; 10 by default" },
       dry_run.DRY_RUN,
     },
     about = "Resume partitions whose brokers cannot report",
@@ -404,6 +448,10 @@ return function(verb, kit)
         body.accept_data_loss = true
       end
       if not call.options["dry-run"] then
+        local wait_s = call.options["wait-s"] or RELEASE_WAIT_S
+        if wait_s > 0 and not body.leader then
+          await_running_brokers(c, body, wait_s)
+        end
         local plan = not call.global.json and preview(c, "release", body).intents[1]
         if plan then
           show_plan(plan)

@@ -215,6 +215,28 @@ local function plan_undelete(c, call, report, entries)
   return plan
 end
 
+-- The servers list a guess until its value changes, so they still list one that the file has confirmed. A replica count
+-- that the brokers' logs contradict stays in the list.
+---@param report table
+---@param entries veena.DumpEntry[] after planning, which fills in what a complete line omits
+---@return { settings: table[], setting_count: integer }
+local function without_confirmed(report, entries)
+  local lines, left = {}, {}
+  for _, entry in ipairs(entries) do
+    if entry.kind == "topic" then
+      lines[entry.name] = entry
+    end
+  end
+  local listed = report.settings or {}
+  for _, item in ipairs(listed) do
+    local line = lines[item.topic]
+    if item.reported or not line or line[item.setting] == nil then
+      table.insert(left, item)
+    end
+  end
+  return { settings = left, setting_count = (report.setting_count or 0) - (#listed - #left) }
+end
+
 local function read_entries(call)
   return call.options.from and dump.read_topic(COMMAND, call.options.from, call.args[1])
 end
@@ -284,7 +306,7 @@ local function undelete(c, call)
   local result, response = c:call("GET", "/v1/recovery")
   output.answer(call, result, response, function()
     local tables = require "veena.commands.recovery_tables"
-    tables.show_settings(result)
+    tables.show_settings(plan.steps and entries and without_confirmed(result, entries) or result)
     tables.show_deletable(result)
     print(HOLD_STAYS)
   end)

@@ -57,6 +57,77 @@ local function show_grants(user)
   return #texts > 0 and table.concat(texts, " ") or nil
 end
 
+-- Whether a grant has this action, with this pattern or a prefix that covers it.
+---@param grants table[]
+---@param action string
+---@param pattern string? nil for an action without patterns
+---@return boolean
+local function has_grant(grants, action, pattern)
+  for _, grant in ipairs(grants) do
+    if grant.action == action then
+      if not pattern then
+        return grant.patterns == nil
+      end
+      for _, granted in ipairs(grant.patterns or {}) do
+        local prefix = granted:match("^(.*)%*$")
+        if granted == pattern or prefix and pattern:sub(1, #prefix) == prefix then
+          return true
+        end
+      end
+    end
+  end
+  return false
+end
+
+-- Returns the part of `grants` that `others` lack, with one grant for each pattern.
+---@param grants table[]
+---@param others table[]
+---@return table[]
+local function subtract_grants(grants, others)
+  local rest = {}
+  for _, grant in ipairs(grants) do
+    if not grant.patterns and not has_grant(others, grant.action) then
+      table.insert(rest, grant)
+    end
+    for _, pattern in ipairs(grant.patterns or {}) do
+      if not has_grant(others, grant.action, pattern) then
+        table.insert(rest, { action = grant.action, patterns = { pattern } })
+      end
+    end
+  end
+  return rest
+end
+
+-- The API replaces all grants, so the write is conditional. Otherwise it could bring back a grant that another admin
+-- has just removed.
+---@param c table
+---@param user table
+---@param etag string of the response that had the user
+---@param added table[]
+---@return table user
+---@return table response
+local function add_grants(c, user, etag, added)
+  local grants = json.array{ table.unpack(user.grants or {}) }
+  for _, grant in ipairs(subtract_grants(added, grants)) do
+    table.insert(grants, grant)
+  end
+  -- A proxy that compresses responses marks the tag as weak.
+  local conditional = setmetatable({ headers = { "If-Match: " .. etag:gsub("^W/", "") } }, { __index = c })
+  return conditional:call("PUT", user_path(user.username, "grants"), { grants = grants })
+end
+
+-- At a terminal, asks before a new list of grants drops some of the user's.
+---@param call table
+---@param user table
+---@param grants table[]
+local function confirm_lost_grants(call, user, grants)
+  local lost = show_grants{ grants = subtract_grants(user.grants or {}, grants) }
+  if lost and changes.is_interactive(call) then
+    changes.confirm(call, output.clean(("this removes %s from %s, which --add would keep; continue?")
+      :format(lost, user.username)))
+  end
+end
+
 local function time_of(ms)
   return ms and ms > 0 and os.date("!%Y-%m-%d %H:%M:%S UTC", ms // 1000) or nil
 end
@@ -148,21 +219,35 @@ return function(verb, kit)
   verb{
     name = "users grant",
     args = { "NAME" },
-    options = { GRANT_OPTION, { name = "none", kind = "flag", help = "Remove all grants" } },
-    about = "Replace all of a user's grants",
+    options = {
+      GRANT_OPTION,
+      { name = "add", kind = "flag", help = "Keep the user's other grants" },
+      { name = "none", kind = "flag", help = "Remove all grants" },
+    },
+    about = "Replace all of a user's grants, or add to them",
     example = "veena users grant ann --grant 'produce:orders' --grant 'consume:*'",
     run = function(c, call)
       local given = call.options.grant
       if (given == nil) == (call.options.none == nil) then
         client.fail(EXIT.USAGE, "users grant: list all of the user's grants with --grant, or use --none")
+      elseif call.options.add and not given then
+        client.fail(EXIT.USAGE, "users grant: use --add or --none, not both")
       end
       local grants = read_grants(given)
-      local before = show_grants((c:call("GET", user_path(call.args[1]) .. "?consistency=leader")))
-      local user, answer = c:call("PUT", user_path(call.args[1], "grants"), { grants = grants })
+      local user, answer = c:call("GET", user_path(call.args[1]) .. "?consistency=leader")
+      local before = show_grants(user)
+      if call.options.add then
+        user, answer = add_grants(c, user, answer.headers.etag, grants)
+      else
+        if given then
+          confirm_lost_grants(call, user, grants)
+        end
+        user, answer = c:call("PUT", user_path(call.args[1], "grants"), { grants = grants })
+      end
       logins.warn_of_lockout(c, call.args[1])
       output.answer(call, user, answer, function(u)
         print(("%s now has: %s"):format(u.username, show_grants(u) or "no grants"))
-        if before and before ~= show_grants(u) then
+        if before and before ~= show_grants(u) and not call.options.add then
           io.stderr:write("this replaced: ", output.clean(before), "\n")
         end
       end)

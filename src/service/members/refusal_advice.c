@@ -19,9 +19,9 @@ static const struct {
 static const char *find_step(const char *code, const char *member, bool is_worker, struct arena *arena)
 {
 	if (strcmp(code, "forbidden") == 0 && is_worker)
-		return "add work:TOPIC to its user's grants with `veena users grant`";
+		return "add work:TOPIC to its user's grants with `veena users grant --add`";
 	if (strcmp(code, "forbidden") == 0)
-		return arena_printf(arena, "add member:%s to its user's grants with `veena users grant`", member);
+		return arena_printf(arena, "add member:%s to its user's grants with `veena users grant --add`", member);
 	for (size_t i = 0; i < ARRAY_LEN(steps); i++)
 		if (strcmp(code, steps[i].code) == 0)
 			return steps[i].advice;

@@ -53,6 +53,22 @@ local function restore_users(s, previous_users)
   return users
 end
 
+-- WAIT also counts a replica that an administrator has attached, but a failover cannot use its data. The agents'
+-- replicas have users of their own. A backup is listed as a replica too, but acknowledges nothing with REPLCONF.
+---@param s redis.Shard
+---@return string? host of one such replica
+local function find_unmanaged_replica(s)
+  if s.at.single or s.info.role ~= "master" then
+    return nil
+  end
+  for line in s:call{ "CLIENT", "LIST", "TYPE", "replica" }:gmatch("[^\n]+") do
+    if line:find(" cmd=replconf ") and not line:find(" user=veena%-") then
+      return line:match(" addr=(%S+):%d+ ")
+    end
+  end
+  return nil
+end
+
 local function restore(s)
   local last, version, options = s.audited or { users = s.first_users }, access.version, shard.options
   s:call(gate.reads(s),
@@ -73,7 +89,8 @@ local function restore(s)
   end
   local values = settings.read(s)
   s.audited = { acl = acl, users = users, version = version, due = loop.now() + INTERVAL_S,
-    is_durable = settings.is_durable(values), risks = settings.find_risks(values) }
+    is_durable = settings.is_durable(values), risks = settings.find_risks(values),
+    unmanaged_replica = find_unmanaged_replica(s) }
 end
 
 -- Raises with the reason if the server, as of its last INFO, cannot store writes.

@@ -35,6 +35,10 @@ local function add_conditions(texts, name, s)
   if rejects_writes(info, before) then
     table.insert(texts, ("%s rejects writes, because it has reached maxmemory (%s)"):format(name, info.maxmemory_human))
   end
+  if s.audited.unmanaged_replica then
+    table.insert(texts, ("%s can lose confirmed writes, because WAIT counts an unmanaged replica at %s; detach it")
+      :format(name, s.audited.unmanaged_replica))
+  end
   -- The risks of --redis-config are the operator's choice, and were logged at the start.
   for _, risk in ipairs(s.audited.risks) do
     if not shard.options.accepted_risks[risk] then

@@ -123,6 +123,18 @@ describe("a Redis shard", function()
 		assert.equal(before.leader_epoch, redis.wait_in_sync(c)[1].leader_epoch)
 	end, nil, 10)
 
+	redis.case("shows a replica that veena does not manage, until it is detached", function(c)
+		local port, own = begin(c, { replicas = 2 }, ""), proc.free_ports(1)[1]
+		c:spawn { SERVER, "--port", tostring(own), "--bind", "127.0.0.1", "--dir", c.dir, "--save", "",
+			"--replicaof", "127.0.0.1", tostring(port), "--masterauth", redis.PASSWORD, out = c.dir .. "/own.log" }
+		eventually(40000, "the notice", function()
+			local body = c.nodes[1]:get("/v1/health").body
+			return body:find("WAIT counts an unmanaged replica at 127.0.0.1; detach it", 1, true), body
+		end)
+		assert.equal("OK", redis.raw(own, { "REPLICAOF", "NO", "ONE" }))
+		eventually(40000, "no notice", function() return not c.nodes[1]:get("/v1/health").body:find("broker_warning") end)
+	end)
+
 	redis.case("has a restarted replica in sync only once it could take over", function(c)
 		local port = begin(c, { replicas = 3, min_in_sync = 2 }, "")
 		fill(port, 3000, 1)

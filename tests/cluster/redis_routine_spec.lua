@@ -135,6 +135,18 @@ describe("a Redis shard", function()
 		eventually(40000, "no notice", function() return not c.nodes[1]:get("/v1/health").body:find("broker_warning") end)
 	end)
 
+	redis.case("shows a topic that is also placed on another kind of broker", function(c)
+		begin(c, { replicas = 1 }, "")
+		datanodes.start(c, "b1")
+		eventually(30000, "b1 registers", function() return datanodes.get(c, "/v1/cluster/members/b1") end)
+		datanodes.post(c, "/v1/topics", { name = "mixed", partitions = 1, replicas = 2 }, 201)
+		eventually(40000, "the notice", function()
+			local body = c.nodes[1]:get("/v1/health").body
+			return body:find("mixed is on both Redis agents and other brokers; separate them with pool_tag"), body
+		end)
+		assert.not_matches("kv is on both", harness.read(c.dir .. "/r1.agent.log"))
+	end)
+
 	redis.case("has a restarted replica in sync only once it could take over", function(c)
 		local port = begin(c, { replicas = 3, min_in_sync = 2 }, "")
 		fill(port, 3000, 1)

@@ -145,6 +145,17 @@ local function ask_operator()
   return function() return entered end
 end
 
+-- Each Sentinel subscribes to this channel on the servers that it monitors. The source's user may lack PUBSUB.
+---@param source redis.Client
+---@param addr string
+local function warn_of_sentinels(source, addr)
+  local ok, reply = pcall(source.call, source, { "PUBSUB", "NUMSUB", "__sentinel__:hello" })
+  if ok and reply[2] > 0 then
+    io.stderr:write(("warning: Sentinels monitor %s; stop them, or they can promote a server whose writes the shard " ..
+      "will not get\n"):format(addr))
+  end
+end
+
 ---@param name string?
 ---@param addr any
 function commands.import(name, addr)
@@ -161,6 +172,7 @@ function commands.import(name, addr)
   -- Its agent would enable writes again, and its WAIT would count the importing server.
   check(not (source:call{ "CONFIG", "GET", "dir" }[2] or ""):find("/shards/[^/]+%-%x+%-%d+$"),
     addr .. " belongs to a veena shard; stop its clients, and use backup and load")
+  warn_of_sentinels(source, addr)
   local before = source:call{ "CONFIG", "GET", "min-replicas-to-write" }[2]
   local is_confirmed, is_fenced
   local ok, problem = pcall(import_from, name,

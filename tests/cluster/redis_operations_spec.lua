@@ -302,8 +302,15 @@ exec redis-server "$@"
 		eventually(20000, "the source", function() return redis.raw(source, { "PING" }) == "PONG" end)
 		c:spawn { "redis-cli", "-p", tostring(source), "-r", "-1", "-i", "0.005", "INCR", "count", out = c.dir .. "/counts" }
 		eventually(10000, "writes to the source", function() return redis.raw(source, { "GET", "count" }) end)
-		assert.matches("not empty", select(2, pcall(tool, c, "import kv-0 127.0.0.1:%d </dev/null", source)))
-		tool(c, "import kv-0 127.0.0.1:%d --replace </dev/null", source)
+		local _, refusal = pcall(tool, c, "import kv-0 127.0.0.1:%d </dev/null", source)
+		assert.matches("not empty", refusal)
+		assert.not_matches("Sentinels", refusal)
+		local sentinel = ("bind 127.0.0.1\nport %d\nsentinel monitor old 127.0.0.1 %d 2\n")
+			:format(proc.free_ports(1)[1], source)
+		c:spawn { "redis-server", redis.write_file(c, "sentinel.conf", sentinel), "--sentinel",
+			out = c.dir .. "/sentinel.log" }
+		eventually(20000, "the Sentinel", function() return redis.raw(source, { "PUBSUB", "CHANNELS" })[1] end)
+		assert.matches("warning: Sentinels monitor", tool(c, "import kv-0 127.0.0.1:%d --replace </dev/null", source))
 		assert.matches("NOREPLICAS", redis.raw(source, { "INCR", "count" }).err)
 		-- The source's Sentinels must not learn the server's address, or they would take it over.
 		assert.matches("Replica veena%-import%.invalid:%d+ asks", harness.read(c.dir .. "/source.log"))

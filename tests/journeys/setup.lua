@@ -58,7 +58,7 @@ function setup.jobs(replace)
 end
 
 function setup.web(replace)
-	follow(WORKERS, "Run a sharded server under systemd", { replace = replace })
+	follow("docs/reference/worker-clients.md", "Run a sharded server under systemd", { replace = replace })
 	clients.start("browser", "web.py 8", "consume:web")
 	clients.expect("http", "web", 0, 7)
 end

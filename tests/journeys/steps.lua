@@ -78,7 +78,8 @@ step("grow", {}, function()
 	follow(REDIS, "Set up", { only = "start_agent", replace = {
 		["r1 10.0.1.1"] = "r5 10.0.5.1", ["start_agent r2 10.0.2.1 b"] = "", ["start_agent r3 10.0.3.1 c"] = "" } })
 	follow(WORKERS, "Run workers under systemd", { only = "systemctl", replace = { ["w1 w2 w3"] = "w4" } })
-	follow(WORKERS, "Run a sharded server under systemd", { only = "systemctl", replace = { ["1 2 3"] = "4" } })
+	follow("docs/reference/worker-clients.md", "Run a sharded server under systemd",
+		{ only = "systemctl", replace = { ["1 2 3"] = "4" } })
 	follow(ROUTINE, "Add replicas to a topic")
 	for _, member in ipairs { "b7", "r5", "w4-jobs", "w4-web" } do await_replicas(member) end
 end)

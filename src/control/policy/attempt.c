@@ -15,6 +15,14 @@ struct attempt {
 
 static const char attempt_key;
 
+static struct attempt *current_attempt(lua_State *L)
+{
+	lua_rawgetp(L, LUA_REGISTRYINDEX, &attempt_key);
+	struct attempt *at = lua_touserdata(L, -1);
+	lua_pop(L, 1);
+	return at;
+}
+
 static LUA_JUMPS void policy_push_table(lua_State *L, const struct policy_text *t)
 {
 	cluster_view_load_policy(L, t->chunk, t->text, t->params);
@@ -23,9 +31,7 @@ static LUA_JUMPS void policy_push_table(lua_State *L, const struct policy_text *
 
 bool policy_push_optional(lua_State *L, const char *function)
 {
-	lua_rawgetp(L, LUA_REGISTRYINDEX, &attempt_key);
-	struct attempt *at = lua_touserdata(L, -1);
-	lua_pop(L, 1);
+	struct attempt *at = current_attempt(L);
 	at->loading = true;
 	policy_push_table(L, &at->text);
 	if (at->inherited.len > 0)
@@ -60,8 +66,7 @@ void policy_push_loaded_function(lua_State *L, const char *function)
 	lua_remove(L, -2);
 	if (found)
 		return;
-	lua_rawgetp(L, LUA_REGISTRYINDEX, &attempt_key);
-	struct attempt *at = lua_touserdata(L, -1);
+	struct attempt *at = current_attempt(L);
 	at->loading = true;
 	luaL_error(L, "%s: the returned table has no function '%s'%s", at->text.chunk, function,
 	           str_is(str_of(function), "judge") ? " or 'review', and no list 'rules'" : "");
@@ -76,32 +81,29 @@ static bool may_define_allowed(const struct policy_held *v)
 
 bool policy_runs_shipped(lua_State *L)
 {
-	lua_rawgetp(L, LUA_REGISTRYINDEX, &attempt_key);
-	const struct attempt *at = lua_touserdata(L, -1);
-	lua_pop(L, 1);
-	return at->is_shipped;
+	return current_attempt(L)->is_shipped;
+}
+
+static LUA_JUMPS int call_in_attempt(lua_State *L, struct attempt *at, lua_CFunction function, int results)
+{
+	lua_pushlightuserdata(L, at);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &attempt_key);
+	lua_pushcfunction(L, function);
+	lua_pushlightuserdata(L, at->call->arg);
+	lua_call(L, 1, results);
+	return results;
 }
 
 static LUA_JUMPS int run_set_up(lua_State *L)
 {
 	struct attempt *at = lua_touserdata(L, 1);
-	lua_pushlightuserdata(L, at);
-	lua_rawsetp(L, LUA_REGISTRYINDEX, &attempt_key);
-	lua_pushcfunction(L, at->call->set_up);
-	lua_pushlightuserdata(L, at->call->arg);
-	lua_call(L, 1, 0);
-	return 0;
+	return call_in_attempt(L, at, at->call->set_up, 0);
 }
 
 static LUA_JUMPS int run_attempt(lua_State *L)
 {
 	struct attempt *at = lua_touserdata(L, 1);
-	lua_pushlightuserdata(L, at);
-	lua_rawsetp(L, LUA_REGISTRYINDEX, &attempt_key);
-	lua_pushcfunction(L, at->call->run);
-	lua_pushlightuserdata(L, at->call->arg);
-	lua_call(L, 1, 2);
-	return 2;
+	return call_in_attempt(L, at, at->call->run, 2);
 }
 
 bool policy_validates_requests(enum policy_kind k)

@@ -44,6 +44,41 @@ describe("failover with faults", function()
   end)
 end)
 
+describe("the rebalance during an upgrade of the brokers", function()
+  -- "a" leads all six partitions at first. Returns how many each member leads in the end.
+  local function count_leaders(versions, policies, is_cordoned)
+    local members, assignments = {}, {}
+    for i, id in ipairs{ "a", "b", "c" } do
+      members[i] = { id = id, tags = { data_version = tostring(versions[i]), rack = id } }
+    end
+    members[1].cordoned = is_cordoned
+    for p = 0, 5 do
+      assignments[p + 1] = { topic = "t", partition = p, owner_id = "a",
+        replicas = { { id = "a" }, { id = "b" }, { id = "c" } } }
+    end
+    local settled = veena.settle(policies or { rebalance = veena.shipped("rebalance") }, veena.cluster{
+      members = members, assignments = assignments, topics = { { name = "t", partitions = 6, replicas = 3 } } })
+    return { settled:counts("a").leads, settled:counts("b").leads, settled:counts("c").leads }
+  end
+
+  it("gives a newer broker no leadership until the leader is upgraded too", function()
+    assert.same({ 3, 0, 3 }, count_leaders{ 900, 1000, 900 })
+    assert.same({ 6, 0, 0 }, count_leaders{ 900, 1000, 1000 })
+    assert.same({ 2, 2, 2 }, count_leaders{ 1000, 1000, 1000 })
+  end)
+
+  it("lets a goal for leaders wait", function()
+    local policies = { layout = veena.shipped("layout", { leader_site = "b" }) }
+    assert.equal(0, count_leaders({ 700, 800, 700 }, policies)[2])
+    assert.equal(6, count_leaders({ 800, 800, 800 }, policies)[2])
+  end)
+
+  it("relieves a cordoned leader only by a broker that it can follow", function()
+    assert.same({ 0, 0, 6 }, count_leaders({ 700, 800, 700 }, nil, true))
+    assert.same({ 6, 0, 0 }, count_leaders({ 700, 800, 800 }, nil, true))
+  end)
+end)
+
 describe("a member without a rack", function()
   local function replicas_on_newcomer(racks, labels)
     local members, rows = { { id = "new", labels = labels } }, {}

@@ -57,14 +57,14 @@ function redis.change_settings()
 	end
 	follow(GUIDE, "Change a setting")
 	slow_down_r1()
-	operator.follow_inline(GUIDE, 'veena control pause rebalance "Redis upgrade"')
+	run("veena control pause rebalance settings")
 	follow("docs/operations/routine.md", "Restart the brokers", { replace = { ["a b c"] = "b c a",
 		["restart-site $site"] = "restart-site $site; [ $site != a ] || python3 clients/servers.py await-login r1" } })
 	assert(not on_r1("INFO persistence"):find("'aof_rewrite_in_progress': 1"), "a replica is in sync, but cannot lead")
 	run("grep 'warning: appendfsync is everysec' hosts/r1/veena-redis@r1.log")
 	run("scp redis.conf r1:/etc/veena/")
 	on_r1("CONFIG SET appendfsync always key-load-delay 0 rdb-key-save-delay 0")
-	operator.follow_inline(GUIDE, "veena control resume rebalance")
+	run("veena control resume rebalance")
 end
 
 -- The balancer is paused, so that only a failover could change the epoch.

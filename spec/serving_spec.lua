@@ -79,6 +79,18 @@ describe("the rebalance during an upgrade of the brokers", function()
   end)
 end)
 
+describe("a topic whose pool has no member", function()
+  it("stays unplaced, with the tag or label that is missing", function()
+    local cluster = veena.cluster{ members = { { id = "a", tags = { driver = "redis" } } },
+      topics = { "plain", { name = "typo", labels = { driver = "reddis" } } }, settings = { pool_tag = "driver" } }
+    for topic, why in pairs{ plain = "the topic lacks the label driver", typo = "none has the tag driver=reddis" } do
+      local result = veena.try(veena.shipped("placement"), cluster, { topic = topic })
+      assert.same({}, result.intents)
+      assert.equal("the topic's pool forbids every eligible member: " .. why, result.reason)
+    end
+  end)
+end)
+
 describe("a member without a rack", function()
   local function replicas_on_newcomer(racks, labels)
     local members, rows = { { id = "new", labels = labels } }, {}

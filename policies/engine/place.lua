@@ -79,7 +79,10 @@ local function list_targets(plan)
     if not plan.has_allowed then
       table.remove(plan.rules, 1)
     end
-    plan.why_empty = plan.why_empty or all[1] and "the topic's pool forbids every eligible member"
+    if all[1] and not plan.why_empty then
+      local why = pool == "" and "the topic lacks the label %s" or "none has the tag %s=%s"
+      plan.why_empty = "the topic's pool forbids every eligible member: " .. why:format(plan.options.pool_tag, pool)
+    end
   end
   return copies > 1 and plan.lacks_sites and with_known_sites(targets, copies) or targets
 end

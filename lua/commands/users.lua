@@ -116,18 +116,6 @@ local function add_grants(c, user, etag, added)
   return conditional:call("PUT", user_path(user.username, "grants"), { grants = grants })
 end
 
--- At a terminal, asks before a new list of grants drops some of the user's.
----@param call table
----@param user table
----@param grants table[]
-local function confirm_lost_grants(call, user, grants)
-  local lost = show_grants{ grants = subtract_grants(user.grants or {}, grants) }
-  if lost and changes.is_interactive(call) then
-    changes.confirm(call, output.clean(("this removes %s from %s, which --add would keep; continue?")
-      :format(lost, user.username)))
-  end
-end
-
 local function time_of(ms)
   return ms and ms > 0 and os.date("!%Y-%m-%d %H:%M:%S UTC", ms // 1000) or nil
 end
@@ -228,10 +216,10 @@ return function(verb, kit)
     example = "veena users grant ann --grant 'produce:orders' --grant 'consume:*'",
     run = function(c, call)
       local given = call.options.grant
-      if (given == nil) == (call.options.none == nil) then
+      if call.options.add and (call.options.none or not given) then
+        client.fail(EXIT.USAGE, "users grant: --add needs --grant, and cannot be combined with --none")
+      elseif (given == nil) == (call.options.none == nil) then
         client.fail(EXIT.USAGE, "users grant: list all of the user's grants with --grant, or use --none")
-      elseif call.options.add and not given then
-        client.fail(EXIT.USAGE, "users grant: use --add or --none, not both")
       end
       local grants = read_grants(given)
       local user, answer = c:call("GET", user_path(call.args[1]) .. "?consistency=leader")
@@ -239,9 +227,6 @@ return function(verb, kit)
       if call.options.add then
         user, answer = add_grants(c, user, answer.headers.etag, grants)
       else
-        if given then
-          confirm_lost_grants(call, user, grants)
-        end
         user, answer = c:call("PUT", user_path(call.args[1], "grants"), { grants = grants })
       end
       logins.warn_of_lockout(c, call.args[1])

@@ -37,20 +37,20 @@ describe("load", function()
 end)
 
 describe("users grant", function()
-	harness.case("asks at a terminal before it drops a grant, and drops none with --add", ALONE, function(c)
+	harness.case("drops no grant with --add, and otherwise names what it replaced", ALONE, function(c)
 		local sh = sign_in(c)
 		sh:ok("echo secret | veena users create ann --user-password-stdin --grant observe --grant work:jobs,web")
-		sh:exits(1, ASKS:format("veena users grant ann --grant work:web"), "this removes observe work:jobs from ann")
 		for _ = 1, 2 do
 			assert.equal("ann now has: observe work:jobs,web work:mail\n",
 				sh:ok("veena users grant ann --add --grant work:web,mail --grant observe"))
 		end
 		sh:exits(1, "veena users grant ann --add --grant work", "bad_field")
-		sh:exits(2, "veena users grant ann --add --none", "not both")
+		sh:exits(2, "veena users grant ann --add --none", "cannot be combined with --none")
+		sh:exits(2, "veena users grant ann --add", "--add needs --grant")
 
-		-- A wider pattern drops nothing, a script is not asked, and --none says what it does.
+		-- A script that revokes a grant must not stop at a question, even on a terminal.
 		sh:ok(ASKS:format("veena users grant ann --grant observe --grant 'work:*'"), "ann now has: observe work:*")
-		sh:ok("veena users grant ann --grant observe", "this replaced: observe work:*")
+		sh:ok(ASKS:format("veena users grant ann --grant observe"), "this replaced: observe work:*")
 		sh:ok(ASKS:format("veena users grant ann --none"), "no grants")
 		sh:ok("veena users grant ann --add --grant observe", "ann now has: observe")
 	end)

@@ -2,6 +2,7 @@
 
 local dry_run = require "veena.commands.dry_run"
 local client = require "veena.client"
+local EXIT = require "veena.exit_codes"
 local json = require "veena.json"
 local output = require "veena.output"
 local tables = require "veena.commands.recovery_tables"
@@ -308,43 +309,26 @@ local function guards_empty_starts(c)
   return c:call("GET", "/v1/recovery").would_start_empty ~= nil
 end
 
--- Could a release resume a partition on a leader that has not reported?
----@param report table
----@param partition integer? the only one that is released
----@return boolean
-local function has_unreported_leader(report, partition)
-  local is_awaited = {}
-  for _, id in ipairs(report.waiting_for) do
-    is_awaited[id] = true
-  end
-  for _, d in ipairs(report.differences) do
-    if is_awaited[d.leader] and (not partition or d.partition == partition) then
-      return true
-    end
-  end
-  return report.difference_count > #report.differences
-end
-
--- A broker that registers after a release leaves the in-sync sets, so it cannot take over from a leader that is down.
+-- Without the report of a running broker, a release can choose an outdated log, or a leader that is down.
 -- A restore ends all sessions, and only waiting tells a running broker from one that is down. The last member needs no
--- wait: either it is down, or no member is.
+-- wait: it is the reason for the release.
 ---@param c table
----@param body { topic: string?, partition: integer? }
+---@param topic string?
 ---@param wait_s integer
-local function await_running_brokers(c, body, wait_s)
-  local path = client.path("/v1/recovery", { topic = body.topic })
+local function await_running_brokers(c, topic, wait_s)
+  local path = client.path("/v1/recovery", { topic = topic })
   local report = client.try(c.call, c, "GET", path) -- The release itself reports an invalid request.
-  if not report or #report.waiting_for < 2 or not has_unreported_leader(report, body.partition) then
+  if not report or #report.waiting_for < 2 then
     return
   end
   io.stderr:write(("veena: waiting up to %d s for the reports of %s, in case they are running\n")
     :format(wait_s, table.concat(report.waiting_for, ", ")))
-  local deadline = os.time() + wait_s
+  local deadline = term.monotonic() + wait_s
   repeat
     term.sleep(POLL_S)
     report = c:call("GET", path)
-  until #report.waiting_for < 2 or os.time() > deadline
-  if #report.waiting_for >= 2 and has_unreported_leader(report, body.partition) then
+  until #report.waiting_for < 2 or term.monotonic() > deadline
+  if #report.waiting_for >= 2 then
     io.stderr:write(("veena: warning: %s did not report; a partition that resumes on one of them can stay offline "
       .. "until that broker returns\n"):format(table.concat(report.waiting_for, ", ")))
   end
@@ -447,11 +431,13 @@ return function(verb, kit)
       if call.options["accept-data-loss"] and guards_empty_starts(c) then
         body.accept_data_loss = true
       end
+      local wait_s = call.options["wait-s"] or RELEASE_WAIT_S
+      if wait_s < 0 then
+        client.fail(EXIT.USAGE, "recovery release: --wait-s must not be negative")
+      elseif wait_s > 0 and not body.leader then
+        await_running_brokers(c, body.topic, wait_s)
+      end
       if not call.options["dry-run"] then
-        local wait_s = call.options["wait-s"] or RELEASE_WAIT_S
-        if wait_s > 0 and not body.leader then
-          await_running_brokers(c, body, wait_s)
-        end
         local plan = not call.global.json and preview(c, "release", body).intents[1]
         if plan then
           show_plan(plan)

@@ -205,10 +205,12 @@ describe("a release while a broker has not reported", function()
 		site:register("b2")
 		site:restore()
 		site:report("b3", { log(LATE, 0, 5) })
-		for _, arguments in ipairs { "--dry-run", "named --leader b1", "late" } do
-			assert.not_matches("waiting up to", site.sh:ok("veena --yes recovery release " .. arguments))
+		assert.not_matches("waiting up to", site.sh:ok("veena --yes recovery release named --leader b1"))
+		site.sh:exits(2, "veena --yes recovery release --wait-s -1", "must not be negative")
+		-- The leader of `late` has reported, but a silent member may have a newer log.
+		for _, arguments in ipairs { "--dry-run", "late", "silent" } do
+			site.sh:ok("veena --yes recovery release --wait-s 1 " .. arguments, "b1, b2 did not report")
 		end
-		site.sh:ok("veena --yes recovery release silent --wait-s 1", "b1, b2 did not report")
 		assert.equal("b1", site:row("silent").owner_id)
 		site:report("b2", {})
 		assert.not_matches("waiting up to", site.sh:ok("veena --yes recovery release", "0 still held"))

@@ -78,7 +78,8 @@ local function add_mixed_topics(texts, node)
   end
   for topic in pairs(is_here) do
     if is_elsewhere[topic] then
-      table.insert(texts, topic .. " is on both Redis agents and other brokers; separate them with pool_tag")
+      table.insert(texts, topic .. " is on both Redis agents and other brokers; " ..
+        "label every Redis topic driver=redis, and then set pool_tag")
     end
   end
 end

@@ -142,7 +142,7 @@ describe("a Redis shard", function()
 		datanodes.post(c, "/v1/topics", { name = "mixed", partitions = 1, replicas = 2 }, 201)
 		eventually(40000, "the notice", function()
 			local body = c.nodes[1]:get("/v1/health").body
-			return body:find("mixed is on both Redis agents and other brokers; separate them with pool_tag"), body
+			return body:find("mixed is on both Redis agents and other brokers; label every Redis topic"), body
 		end)
 		assert.not_matches("kv is on both", harness.read(c.dir .. "/r1.agent.log"))
 	end)

@@ -145,11 +145,11 @@ static const struct sim_known_fault faults[] = {
 	{ "ack-before-durable", 5 },       { "stale-completion-taken", 35 },
 	{ "no-check-quorum", 9 },          { "conf-only-from-commit", 1 },
 	{ "truncated-conf-kept", 97 },     { "torn-tail-accepted", 128 },
-	{ "damage-cut-off", 51 },          { "refusal-leaves-effects", 3 },
+	{ "damage-cut-off", 57 },          { "refusal-leaves-effects", 3 },
 	{ "prevote-counted-as-vote", 1 },  { "read-before-noop", 5 },
 	{ "read-without-round", 1 },       { "wiped-voter-counted", 12 },
 	{ "vote-before-durable", 17 },     { "append-under-old-term", 3 },
-	{ "snapshot-wrong-index", 47 },    { "snapshot-renamed-before-sync", 13 },
+	{ "snapshot-wrong-index", 23 },    { "snapshot-renamed-before-sync", 13 },
 	{ "segment-name-not-synced", 5 },
 };
 

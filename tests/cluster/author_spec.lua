@@ -193,7 +193,7 @@ describe("an author of policies", function()
 		write(mine .. "/push.lua", "return { place = function(_, _, ps) local o = {} "
 			.. "for _, p in ipairs(ps) do o[p] = require 'lib.who' end return o end }")
 		write(mine .. "/who.lua", "return 'b1'")
-		code, out = veena(("policy push placement=%s/push.lua lib/who=%s/who.lua"):format(mine, mine))
+		code, out = veena(("policy push --no-check placement=%s/push.lua lib/who=%s/who.lua"):format(mine, mine))
 		assert(code == 0, out)
 		node:post("/v1/topics", { name = "later" }, 201)
 		decision = node:get("/v1/decisions?kind=placement&topic=later", 200).json.decisions[1]

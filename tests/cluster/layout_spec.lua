@@ -143,7 +143,7 @@ describe("the layout", function()
 			local shipped = require "shipped.placement"
 			return { params = shipped.params, place = shipped.place,
 				allowed = function(_, topic) return not topic.labels.region, "must stay in region eu" end }]])
-		sh("veena --yes policy push placement eu.lua && veena topics create eu --labels region=eu")
+		sh("veena --yes policy push --no-check placement eu.lua && veena topics create eu --labels region=eu")
 		assert.matches("must stay in region eu", sh("veena why eu/0"))
 	end)
 
@@ -167,12 +167,12 @@ describe("the layout", function()
 		local sh = shell_of(c)
 		register(c, "a1 b2")
 		write(c.dir .. "/layout.lua", '--!veena 2\nreturn require("shipped.layout").with()')
-		sh("veena policy push layout layout.lua")
+		sh("veena policy push --no-check layout layout.lua")
 		for _, kind in ipairs { "placement", "rebalance", "failover" } do
 			local out = sh(("veena policy show K >K.lua && veena policy push K K.lua"):gsub("K", kind), 0)
 			assert.matches("^" .. kind .. " is at version", out)
 		end
-		sh("veena policy push layout=layout.lua placement=placement.lua")
+		sh("veena policy push --no-check layout=layout.lua placement=placement.lua")
 		write(c.dir .. "/idle.lua", "return { plan = function() return {} end }")
 		assert.matches("ignores the layout", sh("veena policy push rebalance idle.lua"))
 	end)
@@ -183,9 +183,10 @@ describe("the layout", function()
 		sh("veena policy show placement >plain.lua; " .. ADD_PARAM:format("max_per_broker = 5")
 			.. " plain.lua >limit.lua")
 		assert.not_matches("warning", sh("veena policy push placement limit.lua"))
-		assert.matches("drops the goals: max_per_broker", sh("veena policy push placement plain.lua --dry-run"))
+		assert.matches("drops the goals: max_per_broker", sh("veena policy push --no-check placement plain.lua --dry-run"))
 		write(c.dir .. "/layout.lua", '--!veena 2\nreturn require("shipped.layout").with()')
-		assert.matches("drops the goals: max_per_broker", sh("veena policy push placement=plain.lua layout=layout.lua", 2))
+		assert.matches("drops the goals: max_per_broker",
+			sh("veena policy push --no-check placement=plain.lua layout=layout.lua", 2))
 
 		write(c.dir .. "/editor", ADD_PARAM:format("max_disk = 0.5") .. ' -i "$1"')
 		assert.matches("the edit is saved in /.*changes the cluster setting max_disk to 0.5",
@@ -206,7 +207,8 @@ describe("the layout", function()
 		local source = [[--!veena 2
 			return require("shipped.layout").with{ name = "few", accepts = function(plan) return #plan.%s <= 2 end }]]
 		write(c.dir .. "/layout.lua", source:format("members"))
-		assert.matches("warning: the result of the goal few depends on n1", sh("veena policy push layout layout.lua"))
+		assert.matches("warning: the result of the goal few depends on n1",
+			sh("veena policy push --no-check layout layout.lua"))
 		write(c.dir .. "/layout.lua", [[--!veena 2
 			return require("shipped.layout").with{ name = "few", accepts = function() return true end,
 				prepare = function(plan) for _, m in ipairs(plan.members) do m.tags.zone:upper() end end }]])
@@ -244,11 +246,11 @@ describe("the layout", function()
 		assert.matches("max_disk: must be", sh("veena settings set max_disk=2", 1))
 		sh("veena policy set placement site_tag=zone")
 		write(c.dir .. "/mine.lua", 'return { place = require("lib.spread").place }')
-		sh("veena policy push placement mine.lua && veena topics create t --partitions 16 --replicas 2")
+		sh("veena policy push --no-check placement mine.lua && veena topics create t --partitions 16 --replicas 2")
 		assert.same({ "zone", false }, { setting(c, "site_tag"), shares_zone(c, "t") })
 
 		sh("veena policy show placement 0 | " .. ADD_PARAM:format("max_disk = 0.5") .. " >edited.lua")
-		assert.matches("max_disk is now 0.5", sh("veena policy push placement edited.lua"))
+		assert.matches("max_disk is now 0.5", sh("veena policy push --no-check placement edited.lua"))
 		sh("veena dump --all >before.jsonl && veena policy rollback placement")
 		assert.same({ "zone", 0.85 }, { setting(c, "site_tag"), setting(c, "max_disk") })
 		sh("veena settings set site_tag= && veena load --all before.jsonl && veena load --all --exit-code before.jsonl")

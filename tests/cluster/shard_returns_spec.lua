@@ -108,7 +108,7 @@ describe("shards", function()
 				return {}, cluster:members()[1].kind .. "s remembered: " .. count
 			end }]]
 			sh:write("count.lua", lua)
-			return tonumber(sh:ok("veena policy try rebalance count.lua"):match("workers remembered: (%d+)"))
+			return tonumber(sh:ok("veena policy try --no-check rebalance count.lua"):match("workers remembered: (%d+)"))
 		end
 		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
 		fleet:retire(workers.w1)

@@ -52,10 +52,8 @@ $(call cluster_lines,300,short,tests/cluster/replication_spec.lua)
 $(call unit_lines,unit,$(QUICK_UNITS))
 endef
 
-define plan_libraries
-exit 900 go/race $(MAKE) B=$(B) go-test
-busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(TOOL_SPECS)
-endef
+go_race_line = exit 900 go/race $(MAKE) B=$(B) go-test
+tools_line = busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(TOOL_SPECS)
 
 # $1 options of busted for the policy specs under AddressSanitizer. `nice` leaves the CPU to any clusters beside them.
 define plan_analysis
@@ -78,7 +76,8 @@ endef
 define plan_check
 jobs 1
 $(call spec_line,900,short)
-$(plan_libraries)
+exit 900 go/plain $(MAKE) B=$(B) go-test-plain
+$(tools_line)
 counts 300 limp/short $(limp_short)
 jobs $(WAITING_JOBS)
 $(call cluster_lines,400,short,$(CHECK_SPECS),--exclude-tags=extended)
@@ -90,6 +89,7 @@ define plan_check-extended
 wait $(JOBS)
 counts 1800 simulator/sim nice $(B)/sim/simulator check
 counts 900 model/spin nice $(call model_run,short)
+$(go_race_line)
 $(call plan_analysis,--exclude-pattern=balancer)
 jobs 3
 $(journeys_line)
@@ -116,7 +116,8 @@ CHECKER_SPEC := tests/cluster/policy_tools_spec.lua
 define plan_faults
 $(call spec_line,3600,full)
 $(call cluster_lines,3600,full,$(CHECKER_SPEC))
-$(plan_libraries)
+$(go_race_line)
+$(tools_line)
 $(call plan_analysis,)
 $(journeys_line)
 counts! 14400 limp/matrix $(limp_full) -seed $$SEED

@@ -21,7 +21,7 @@ check-build check-extended-build $(if $(findstring conformance,$(or $(SPEC),conf
 	$(B)/broken-broker
 chaos $(if $(strip $(foreach name,runbook docs disks machine,$(findstring $(name),$(SPEC)))),cluster): $(B)/example-broker
 
-.PHONY: deps-go example-broker fleet fleet-clean demo-broker lint-go go-test bench-broker
+.PHONY: deps-go example-broker fleet fleet-clean demo-broker lint-go go-test go-test-plain bench-broker
 deps-go:
 	$(if $(GO_BIN),,$(call install_debs,$(GO_DEBS)))
 example-broker: deps-go ## Build the example broker in Go
@@ -43,8 +43,12 @@ lint-go:
 	$(Q)for d in $(GO_MODULES); do \
 		(cd $$d && $(GO_ENV) CGO_ENABLED=0 go vet ./... && $(GO_ENV) CGO_ENABLED=0 go-staticcheck ./...) || exit; done
 
+GO_TEST_ENV = $(GO_ENV) VEENAD=$(call quote,$(abspath $(B)/veenad))
 go-test: $(B)/veenad ## Test the Go module with the race detector
-	$(Q)cd contrib/go && $(GO_ENV) VEENAD=$(call quote,$(abspath $(B)/veenad)) go test -race -count=1 ./...
+	$(Q)cd contrib/go && $(GO_TEST_ENV) go test -race -count=1 ./...
+# This reuses the packages that were compiled for the example broker, and leaves go vet to lint-go.
+go-test-plain: $(B)/veenad
+	$(Q)cd contrib/go && $(GO_TEST_ENV) CGO_ENABLED=0 go test -vet=off -count=1 ./...
 
 bench-broker: all example-broker ## Measure failover and a rolling restart of the example broker (ROUNDS=10)
 	@$(on_idle) $(B)/veena run tests/bench/broker.lua

@@ -334,7 +334,8 @@ describe("a steady fleet with noisy reports", function()
   end
 
   for _, seed in ipairs(seeds(30, { 5, 6, 13, 14, 15 })) do
-    it("comes to rest although its partitions are too large to even it out, seed " .. seed, function()
+    local tag = seed == 5 and "" or " #extended"
+    it("comes to rest although its partitions are too large to even it out, seed " .. seed .. tag, function()
       local b = noisy_fleet(seed, 3)
       b:settle(nil, { limit_s = 1800, quiet_s = 1800 })
       assert(#b:settle(nil, { limit_s = 3600, quiet_s = 3600 }).moves <= 5)
@@ -365,7 +366,7 @@ describe("the final reason", function()
       plan(l:topic(40, function(p) return 10, { 1, 2 + p % 2 } end):cluster(), { leaders = "off" }).reason)
   end)
 
-  it("is true for coarse fleets, nearly all of which end within the tolerance", function()
+  it("is true for coarse fleets, nearly all of which end within the tolerance #extended", function()
     local count, above = FULL and 600 or 60, 0
     for seed = 1, count do
       math.randomseed(seed)
@@ -395,7 +396,7 @@ end)
 describe("a growing fleet with sizes", function()
   for _, size in ipairs(FULL and { { 30, 600 }, { 99, 8334 }, { 969, 8334 } } or { { 30, 600 } }) do
     local brokers, topics = size[1], size[2]
-    it(("converges with %d partitions on %d brokers"):format(12 * topics, brokers), function()
+    it(("converges with %d partitions on %d brokers #extended"):format(12 * topics, brokers), function()
       math.randomseed(1)
       local l = layout(racked_disks(brokers, 16000), { max_moves = 1000 })
       for _ = 1, topics do
@@ -414,7 +415,7 @@ end)
 describe("random fleets with unreliable brokers", function()
   -- In seeds 38 and 115, a report from before the election hides the last copies.
   for _, seed in ipairs(seeds(200, { 1, 2, 38, 115 })) do
-    it("overfill no disk and come to rest, seed " .. seed, function()
+    it("overfill no disk and come to rest, seed " .. seed .. (seed == 38 and "" or " #extended"), function()
       math.randomseed(seed)
       local random, n = math.random, 3 * math.random(2, 3)
       local l, is_replicated = layout(racked_disks(n, 1), { max_moves = random(2, 16) }), seed % 2 == 0

@@ -268,7 +268,7 @@ describe("the balancer", function()
     error("the permitted moves were never found")
   end)
 
-  it("blames `allowed` once the search has found nothing for three minutes", function()
+  it("blames `allowed` once the search has found nothing for three minutes #extended", function()
     local f = Fleet.new("---"):create(30, 100)
     f.placement = veena.policy{ source = "return { place = error, allowed = function() return false end }" }
     local r = veena.simulate({ placement = f.placement }, f.c, { add = 3 })

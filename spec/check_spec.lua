@@ -25,6 +25,8 @@ local WRONG = {
   waiting = "placed", careless = "answers", never_elects = "leaders", elects_the_dead = "targets",
   assumes_a_topic = "answers",
 }
+local TAKES_LONG = { over_budget = true, waiting = true, stuck_moves = true, never_elects = true,
+  elects_the_dead = true }
 
 describe("the checker", function()
   it("finds nothing wrong with the shipped policies (F35)", function()
@@ -40,7 +42,7 @@ describe("the checker", function()
     assert(r.ok, broken(r))
   end)
 
-  it("accepts uneven leaderships while a dead member has replicas", function()
+  it("accepts uneven leaderships while a dead member has replicas #extended", function()
     local r = veena.check({ veena.shipped("rebalance") }, { seed = 559, clusters = 1 })
     assert(r.ok, broken(r))
   end)
@@ -65,13 +67,13 @@ describe("the checker", function()
 
   for property, goals in pairs{ racks = { "replicas" }, replicas = { "sites" }, leadership = { "sites", "replicas" },
     topics = { "replicas" } } do
-    it("catches a rebalance that ignores " .. property, function()
+    it("catches a rebalance that ignores " .. property .. (property == "topics" and " #extended" or ""), function()
       local rebalance = veena.shipped("rebalance", { goals = { "constraints", table.unpack(goals) } })
       assert.equal(property, first_broken(rebalance, property))
     end)
   end
 
-  it("catches a placement that always starts at the first member", function()
+  it("catches a placement that always starts at the first member #extended", function()
     assert.equal("creates", first_broken(veena.shipped("placement", { start = "first" }), "creates"))
   end)
 
@@ -103,14 +105,14 @@ describe("the checker", function()
     assert.same({ "b", "c", "b" }, leaders)
   end)
 
-  it("finds no fault of the shipped rebalance with realistic brokers", function()
+  it("finds no fault of the shipped rebalance with realistic brokers #extended", function()
     local r = veena.check(veena.shipped("rebalance"), { properties = { "disks", "rest", "goals" },
       clusters = FULL and 100 or 2 })
     assert(r.ok, broken(r))
   end)
 
   for property, name in pairs{ goals = "undoing", rest = "nervous" } do
-    it("catches a rebalance that is " .. name, function()
+    it("catches a rebalance that is " .. name .. (name == "undoing" and " #extended" or ""), function()
       assert.equal(property, first_broken(veena.policy("spec/wrong/" .. name .. ".lua"), property))
     end)
   end
@@ -129,7 +131,7 @@ describe("the checker", function()
   end)
 
   for name, property in pairs(WRONG) do
-    it("catches what is " .. name:gsub("_", " "), function()
+    it("catches what is " .. name:gsub("_", " ") .. (TAKES_LONG[name] and " #extended" or ""), function()
       local r = veena.check(veena.policy("spec/wrong/" .. name .. ".lua"),
         { clusters = 200, properties = { property } })
       assert(#r.failures == 1, name .. " passed")

@@ -65,7 +65,7 @@ describe("a silent member", function()
     ["in the built-in table"] = "shipped.judge = judge return shipped",
     ["over the built-in table"] = "return setmetatable({ judge = judge }, { __index = shipped })",
   } do
-    it("is left to a policy's own judge, " .. name, function()
+    it("is left to a policy's own judge, " .. name .. (name == "alone" and "" or " #extended"), function()
       local function with_limit(limit)
         return policy(("local function judge(_, m) return m.silent_s > %s and 'dead' end "):format(limit) .. form)
       end
@@ -163,7 +163,7 @@ describe("a slow broker", function()
   end)
 
   for _, size in ipairs{ 3, 5 } do
-    it(("starts no rotation among %d replicas if the load moves with the leadership"):format(size), function()
+    it(("starts no rotation among %d replicas if the load moves with the leadership #extended"):format(size), function()
       local t = veena.timeline({}, fleet(size, { replicas = size }))
       for _ = 1, 150 do
         local leader = t.cluster:assignment("t", 0).owner_id

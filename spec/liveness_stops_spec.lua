@@ -65,7 +65,8 @@ describe("a broker that has stopped cleanly", function()
       return { judge = function(_, m) return m.status == "alive" and m.silent_s > 90 and "dead" end }]]) },
   }
   for name, limit in pairs(LIMITS) do
-    it("is rebuilt no sooner than a silent one, under " .. name, function()
+    local tag = name == "the built-in limit" and "" or " #extended"
+    it("is rebuilt no sooner than a silent one, under " .. name .. tag, function()
       for _, policies in ipairs{ { rebalance = REBUILDS }, { layout = FORBIDS_DEAD } } do
         policies.liveness = limit[2]
         assert.near(limit[1] + 0.5, rebuilt_after_s(policies, "stop"), 0.5)

@@ -8,8 +8,8 @@ endef
 
 # $1 suite, $2 programs, $3 an optional wrapper command
 unit_lines = $(foreach p,$2,cmocka 300 $1/$(notdir $p) $3 $p$(newline))
-# $1 seconds, $2 scale, $3 optional options of busted
-spec_line = busted $1 policies/spec SCALE=$2 $(call LUA_PATHS,release) $(BUSTED) $3 $(SPECS)
+# $1 seconds, $2 scale, $3 optional options of busted, $4 an optional suffix of the name
+spec_line = busted $1 policies/spec$4 SCALE=$2 $(call LUA_PATHS,release) $(BUSTED) $3 $(SPECS)
 # Cluster specs mostly wait, so they run side by side. At each scale, these run alone, because they saturate the machine
 # or depend on its speed.
 ALONE_short := overload
@@ -19,8 +19,12 @@ cluster_lines = $(foreach f,$3,busted$(if $(filter $(ALONE_$2:%=tests/cluster/%_
 	cluster/$(basename $(notdir $f))$5 SCALE=$2 RESPONSES=$(RESPONSES) \
 	$(call cluster_run,$(call variant_of,$f)) $4 $f$(newline))
 
+# Long property tests of code that other tests in `make check` also cover. They use smaller counts under ASan, so
+# `make check-extended` runs them on the normal build too.
+EXTENDED_UNITS := $(filter $(addprefix %/test_,service_replication fsm_random control_agreement raft_faults), \
+	$(call all_units_of,release))
 # test_codec_suite needs test data from outside the project, so `make check` leaves it to the run under ASan.
-CHECK_UNITS := $(filter-out %/test_codec_suite,$(call all_units_of,release))
+CHECK_UNITS := $(filter-out %/test_codec_suite $(EXTENDED_UNITS),$(call all_units_of,release))
 # test_raft_faults runs deliberately broken copies of Raft, whose memory errors do not matter.
 ASAN_UNITS := $(filter-out %/test_raft_faults,$(call all_units_of,asan))
 
@@ -41,10 +45,11 @@ WAITING_JOBS = $(shell expr $(JOBS) + 2)
 responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 
 # `make test` leaves the long property tests to `make check`. Each of these takes several seconds.
-SLOW_UNITS := $(addprefix %/test_,wal_disk service_replication control_agreement control_compat raft_faults raft_timing \
-	http_forward http_limits net_peers node_membership node_images node_cluster fsm_slots fsm_reader)
+SLOW_UNITS := $(addprefix %/test_,wal_disk control_compat raft_timing http_forward http_limits net_peers \
+	node_membership node_images node_cluster fsm_slots fsm_reader)
 QUICK_UNITS := $(filter-out $(SLOW_UNITS),$(CHECK_UNITS))
-WITHOUT_SLOW_SPECS := $(addprefix --exclude-pattern=,^check_spec ^balancer ^hostile) --filter-out=checker
+WITHOUT_SLOW_SPECS := $(addprefix --exclude-pattern=,^check_spec ^balancer ^hostile) --filter-out=checker \
+	--exclude-tags=extended
 
 define plan_test
 $(call spec_line,600,short,$(WITHOUT_SLOW_SPECS))
@@ -75,7 +80,7 @@ endef
 # Unit tests can saturate the disk, which makes a Raft leader step down. So they wait for the cluster specs to end.
 define plan_check
 jobs 1
-$(call spec_line,900,short)
+$(call spec_line,900,short,--exclude-tags=extended)
 exit 900 go/plain $(MAKE) B=$(B) go-test-plain
 $(tools_line)
 counts 300 limp/short $(limp_short)
@@ -89,6 +94,7 @@ define plan_check-extended
 wait $(JOBS)
 counts 1800 simulator/sim nice $(B)/sim/simulator check
 counts 900 model/spin nice $(call model_run,short)
+$(call spec_line,1800,short,--tags=extended,-extended)
 $(go_race_line)
 $(call plan_analysis,--exclude-pattern=balancer)
 jobs 3
@@ -96,6 +102,7 @@ $(journeys_line)
 $(call cluster_lines,1200,short,$(TAGGED_SPECS),--tags=extended,-extended)
 $(call cluster_lines,400,short,$(EXTENDED_SPECS))
 wait $(BUSY_JOBS)
+$(call unit_lines,unit,$(EXTENDED_UNITS))
 $(plan_sanitized_units)
 $(responses_line)
 endef
@@ -172,7 +179,7 @@ test-build: all $(QUICK_UNITS) $(CLUSTER_HELPERS)
 check-build: test-build $(CHECK_UNITS)
 check-extended-build: all $(CLUSTER_HELPERS) $(OLD_VEENAD) $(ASAN_UNITS) $(TSAN_UNITS) $(REPLAYS) \
 	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(API_TABLES) $(B)/sim/simulator \
-	$(B)/release/bench/turns
+	$(B)/release/bench/turns $(EXTENDED_UNITS)
 check-both-build: check-build check-extended-build
 faults-build: check-both-build $(call all_units_of,release) $(EARLIER_TREES:%=%/build/veenad)
 

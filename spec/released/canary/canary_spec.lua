@@ -41,7 +41,7 @@ describe("the canary pool", function()
     assert.same({ "new", "x", "safe", "a" }, { intents[1].topic, intents[1].to, intents[2].topic, intents[2].to })
   end)
 
-  it("passes the checker", function()
+  it("passes the checker #extended", function()
     local r = veena.check({ placement, rebalance }, { clusters = 30 })
     assert(r.ok, r.failures[1] and r.failures[1].message)
     -- More partitions are misplaced than may move at once. The first ones must not have to move again.

@@ -32,7 +32,7 @@ describe("disks", function()
     assert.same({ 1, 1, 1, 1 }, { c:load("a"), c:load("b"), c:load("c"), c:load("d") })
   end)
 
-  it("pass the checker", function()
+  it("pass the checker #extended", function()
     local r = veena.check({ placement, rebalance }, { clusters = 30 })
     assert(r.ok, r.failures[1] and r.failures[1].message)
   end)

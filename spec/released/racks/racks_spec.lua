@@ -44,7 +44,7 @@ describe("racks", function()
     assert.equal("d", veena.try(rebalance, c).intents[1].to)
   end)
 
-  it("pass the checker", function()
+  it("pass the checker #extended", function()
     local r = veena.check({ placement, rebalance }, { clusters = 30 })
     assert(r.ok, r.failures[1] and r.failures[1].message)
   end)

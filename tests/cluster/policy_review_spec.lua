@@ -39,15 +39,14 @@ describe("a change of the layout", function()
 		add_brokers(node)
 		local worker = workers:add { "jobs" }
 		workers:settle(4)
+		function sh.while_waiting() worker:beat() end -- A review can outlast the lease.
 		sh:ok("veena topics create t --partitions 6 && veena control pause rebalance test")
 		sh:write("ssd.lua", layout 'forbids = function(_, _, m) return m.tags.disk ~= "ssd" end')
 		local warning = "the rule mine cannot be met for 4 of the workers' shards, such as jobs/0"
 		local function check(line, code)
-			worker:beat() -- All reviews together take longer than its lease.
 			assert.matches("\nmoves%s+2\n.*mine: 2 %-> 0", sh:exits(code or 0, line, warning))
 		end
 		local function withdraw()
-			worker:beat()
 			assert.matches("^rolled layout back", sh:ok("veena policy rollback layout --file"))
 		end
 
@@ -79,8 +78,9 @@ describe("a change of the layout", function()
 	harness.case("shows its effect on brokers although a hook fails for workers", options(), function(c)
 		local node, workers, sh = setup(c, 4)
 		add_brokers(node)
-		workers:add { "jobs" }
+		local worker = workers:add { "jobs" }
 		workers:settle(4)
+		function sh.while_waiting() worker:beat() end -- A review can outlast the lease.
 		sh:ok("veena topics create t --partitions 6")
 		sh:write("ssd.lua", layout 'forbids = function(_, _, m) return m.tags.disk:lower() ~= "ssd" end')
 		for _, command in ipairs { "policy try layout", "simulate", "policy push --dry-run layout" } do

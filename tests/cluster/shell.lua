@@ -7,6 +7,19 @@ local BIN = (os.getenv("VEENA") or "build/veena"):gsub("[^/]*$", "")
 local Shell = {}
 Shell.__index = Shell
 
+-- This only ends a command that hangs. A strict review takes many seconds of CPU, which other tests compete for.
+local TIMEOUT_S = 150
+
+-- Returns the exit code, or nil after a signal or the timeout. Calls `while_waiting`, if set, once a second.
+function Shell:wait(pid)
+	for _ = 1, TIMEOUT_S do
+		if self.while_waiting then self.while_waiting() end
+		local code, signal = harness.proc.wait(pid, 1000)
+		if code or signal then return code end
+	end
+	return nil
+end
+
 -- Returns a function that waits for the exit code and returns it with the output, and the output file's path.
 function Shell:start(line)
 	self.count = self.count + 1
@@ -14,7 +27,7 @@ function Shell:start(line)
 	local script = "PATH=$(realpath %s.):$PATH; cd %s; unset XDG_CONFIG_HOME; export HOME=$PWD NO_COLOR=1 %s\n"
 		.. "set -o pipefail; exec </dev/null\n%s"
 	local pid = self.c:spawn { "bash", "-c", script:format(BIN, self.c.dir, self.variables, line), out = out }
-	return function() return harness.proc.wait(pid, 50000), harness.read(out) end, out
+	return function() return self:wait(pid), harness.read(out) end, out
 end
 
 -- The line must exit with `code`, and its output must contain `text`.

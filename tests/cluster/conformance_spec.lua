@@ -79,13 +79,13 @@ describe("the conformance tester", function()
 		assert.matches("^b%d %a+$", harness.read(log))
 	end)
 
-	harness.case("passes the data node #datanode", NO_CLUSTER, function(c)
+	harness.case("passes the data node #datanode #extended", NO_CLUSTER, function(c)
 		-- It has no reads, and its brokers do not connect to each other, so the full form skips some scenarios.
 		expect_pass(c, DATANODE, { "register", "shutdown", "marker", "new-epoch", "log-end", "move" },
 			harness.scaled(false, true))
 	end)
 
-	harness.case("passes the Redis driver #redis", NO_CLUSTER, function(c)
+	harness.case("passes the Redis driver #redis #extended", NO_CLUSTER, function(c)
 		expect_pass(c, "contrib/redis/conformance.lua", { "shutdown", "truncate" }, true,
 			os.getenv("NEW_REDIS") and { "REDIS_SERVER=" .. os.getenv("NEW_REDIS") })
 	end)

@@ -163,7 +163,7 @@ describe("the layout", function()
 		assert.matches("layout%s+pushed.*layout.lua:3: no", sh("veena policy"))
 	end)
 
-	harness.case("lets the policies that read it be pushed", options(1, { alone = true }), function(c)
+	harness.case("lets the policies that read it be pushed #extended", options(1, { alone = true }), function(c)
 		local sh = shell_of(c)
 		register(c, "a1 b2")
 		write(c.dir .. "/layout.lua", '--!veena 2\nreturn require("shipped.layout").with()')

@@ -46,7 +46,7 @@ for _, ending in ipairs{ { "kill -9", datanodes.kill, "--fail" }, { "SIGTERM", d
 	end
 
 	describe(("after %s, the example liveness policy"):format(signal), function()
-		harness.case("spot rebuilds a spot instance, and waits for another broker", CLUSTER, function(c)
+		harness.case("spot rebuilds a spot instance, and waits for another broker" .. if_clean, CLUSTER, function(c)
 			local run = begin(c, "spot", { "spot=no", "spot=yes", "spot=no", "spot=no" }, 3)
 			run("echo 'return { reveiw = error }' | veena --yes policy push liveness - 2>&1 || true", "'judge' or 'review'")
 			local preview = run("EDITOR=true veena --yes policy edit liveness liveness.lua --no-check")
@@ -66,7 +66,7 @@ for _, ending in ipairs{ { "kill -9", datanodes.kill, "--fail" }, { "SIGTERM", d
 			assert_spared(c, "b1", 4)
 		end)
 
-		harness.case("site_grace rebuilds a site only after its grace period", CLUSTER, function(c)
+		harness.case("site_grace rebuilds a site only after its grace period" .. if_killed, CLUSTER, function(c)
 			local run = begin(c, "site_grace", { "rack=r1", "rack=r1", "rack=r2", "rack=r3" }, 2)
 			run("veena --yes policy push --no-check liveness liveness.lua")
 			run("veena --yes policy set rebalance replace_dead_after_s=5")

@@ -125,7 +125,7 @@ describe("a repeated command", function()
 		assert.same({ layout = 4, liveness = 5 }, versions(node))
 	end)
 
-	harness.case("makes one for each policy that differs", folder.options(), function(c)
+	harness.case("makes one for each policy that differs #extended", folder.options(), function(c)
 		local node, sh = folder.setup(c)
 		sh:ok(PUSH .. "p && echo '-- a change' >>p/layout.lua")
 		sh:exits(1, PUSH .. "p --over 7", "the policy is now at version 1")
@@ -154,7 +154,7 @@ describe("a repeated command", function()
 		harness.eventually(10000, "the alarm ends", function() return #node:status().policy_faults == 0 end)
 	end)
 
-	harness.case("makes one version when several jobs push at once", folder.options(), function(c)
+	harness.case("makes one version when several jobs push at once #extended", folder.options(), function(c)
 		local node, sh = folder.setup(c)
 		local jobs = {}
 		for i = 1, 3 do jobs[i] = sh:start(PUSH .. "p") end
@@ -199,7 +199,7 @@ describe("the review of a scripted push", function()
 		end
 	end)
 
-	harness.case("warns of each rule of the user's that the policy drops", folder.options(), function(c)
+	harness.case("warns of each rule of the user's that the policy drops #extended", folder.options(), function(c)
 		local _, sh = folder.setup(c)
 		sh:write("p/liveness.lua", liveness 'name = "slow", decide = function() end')
 		assert.not_matches("drops", sh:ok(PUSH .. "p"))
@@ -209,7 +209,8 @@ describe("the review of a scripted push", function()
 		sh:ok(PUSH .. "p", "this liveness policy drops the rule mine")
 	end)
 
-	harness.case("finds the few brokers that a rule is about, and counts the others", folder.options(), function(c)
+	harness.case("finds the few brokers that a rule is about, and counts the others #extended",
+		folder.options(), function(c)
 		local node, sh = c:leader(), folder.write(c)
 		node:patch("/v1/settings", { dead_after_s = 120, failover_after_s = 120 }, 200) -- They send no heartbeats.
 		for i = 1, 24 do
@@ -313,7 +314,7 @@ describe("an undo", function()
 		assert.not_matches("pushed", sh:ok("veena policy"))
 	end)
 
-	harness.case("refuses if one of the policies has changed since", folder.options(), function(c)
+	harness.case("refuses if one of the policies has changed since #extended", folder.options(), function(c)
 		local node, sh = folder.setup(c)
 		sh:ok(PUSH .. "p")
 		sh:write("p/lib/fleet.lua", folder.module("new"))
@@ -428,7 +429,8 @@ describe("a pull", function()
 		sh:ok("test ! -e r && veena policy pull r layout && grep new r/lib/fleet.lua")
 	end)
 
-	harness.case("does so after random pushes, unless two policies use different modules", folder.options(), function(c)
+	harness.case("does so after random pushes, unless two policies use different modules #extended",
+		folder.options(), function(c)
 		local node, sh, used = c:leader(), folder.write(c), {}
 		local FUNCTIONS = { admission = "admit", drain = "finished", schema = "compatible" }
 		for round = 1, harness.scaled(12, 200) do

@@ -34,7 +34,7 @@ describe("a trial", function()
 end)
 
 describe("a change of the layout", function()
-	harness.case("has the same review in every command", options(), function(c)
+	harness.case("has the same review in every command #extended", options(), function(c)
 		local node, workers, sh = setup(c, 4)
 		add_brokers(node)
 		local worker = workers:add { "jobs" }
@@ -75,7 +75,7 @@ describe("a change of the layout", function()
 		assert.matches("^%b{}%s*$", harness.read(c.dir .. "/reply.json"))
 	end)
 
-	harness.case("shows its effect on brokers although a hook fails for workers", options(), function(c)
+	harness.case("shows its effect on brokers although a hook fails for workers #extended", options(), function(c)
 		local node, workers, sh = setup(c, 4)
 		add_brokers(node)
 		local worker = workers:add { "jobs" }
@@ -105,12 +105,22 @@ describe("a change of the layout", function()
 		sh:ok("veena load pools.jsonl", "the rule pools cannot be met for 6")
 	end)
 
-	harness.case("that never comes to rest is reported", options(), function(c)
+	local function setup_restless(c)
 		local node, _, sh = setup(c, 1)
 		add_brokers(node)
 		sh:ok("veena topics create t --partitions 3")
 		sh:write("restless.lua", layout "forbids = function(_, _, m, from) return m == from end")
-		sh:ok("veena policy push --no-check layout restless.lua --dry-run", "the review ended before the cluster came to rest")
+		return sh
+	end
+
+	harness.case("that never comes to rest is reported", options(), function(c)
+		local sh = setup_restless(c)
+		sh:ok("veena policy push --no-check layout restless.lua --dry-run",
+			"the review ended before the cluster came to rest")
+	end)
+
+	harness.case("that never comes to rest fails --strict, even once active #extended", options(), function(c)
+		local sh = setup_restless(c)
 		sh:ok("veena policy push layout restless.lua --no-check && echo '-- a change' >>restless.lua")
 		sh:exits(1, "veena policy push layout restless.lua --no-check --strict", "the review ended before")
 	end)
@@ -137,7 +147,7 @@ describe("a change of the layout", function()
 		assert.equal("held_back", push("#plan.brokers == 1").json.code)
 	end)
 
-	harness.case("succeeds in a script, and warns of its mistakes", options(), function(c)
+	harness.case("succeeds in a script, and warns of its mistakes #extended", options(), function(c)
 		local node, _, sh = setup(c, 1)
 		add_brokers(node)
 		sh:ok("veena topics create t --partitions 6")

@@ -91,7 +91,8 @@ describe("policy tools", function()
 		c:leader():put("/v1/topics/s/schema/2", { minimum = 0 }, 200)
 	end)
 
-	harness.case("pass their own templates, examples and built-in policies", { nodes = 1, start = false }, function(c)
+	harness.case("pass their own templates, examples and built-in policies #extended",
+		{ nodes = 1, start = false }, function(c)
 		shell(("%s policy init %s/mine"):format(VEENA, c.dir))
 		local pattern = harness.scaled("placement.lua", "*.lua contrib/policies/*/*.lua policies/*.lua")
 		for file in shell(("ls %s/mine/%s"):format(c.dir, pattern)):gmatch("[^\n]+") do

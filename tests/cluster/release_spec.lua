@@ -54,8 +54,9 @@ end
 
 for format, each in ipairs(release.all) do
 	local version = each.version
+	local tag = (format == 1 or format == #release.all) and "" or " #extended"
 	local function case(name, fn)
-		harness.case(name, release.FIXTURE_CLUSTER, function(c)
+		harness.case(name .. tag, release.FIXTURE_CLUSTER, function(c)
 			run("tar -C %s --no-same-owner -xzf tests/fixtures/%s/state.tar.gz", c.dir, version)
 			fn(c, c.nodes[1])
 		end)

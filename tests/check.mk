@@ -38,6 +38,13 @@ CHECK_SPECS := $(filter-out $(FULL_ONLY_SPECS) $(EXTENDED_SPECS),$(CLUSTER_SPECS
 # In the other specs, such cases and the long ones have the tag `extended`.
 TAGGED_SPECS := $(shell grep -l '#extended' $(CHECK_SPECS))
 
+# These start first, so that none of them runs alone at the end. Those that compute alternate with those that wait.
+LONG_SPECS := $(patsubst %,tests/cluster/%_spec.lua,policy_folder disks policy_pipeline worker_members docs author \
+	recovery conformance redis_routine layout worker_command connections liveness_policy redis_operations \
+	policy_review worker_python_runs command worker_liveness users start)
+# The list $2, starting with the words that match the patterns $1, in their order.
+starting_with = $(foreach p,$1,$(filter $p,$2)) $(filter-out $1,$2)
+
 # For programs that spend part of their time waiting, and for those that spend most of it so.
 BUSY_JOBS = $(shell expr $(JOBS) + 1)
 WAITING_JOBS = $(shell expr $(JOBS) + 2)
@@ -85,9 +92,9 @@ exit 900 go/plain $(MAKE) B=$(B) go-test-plain
 $(tools_line)
 counts 300 limp/short $(limp_short)
 jobs $(WAITING_JOBS)
-$(call cluster_lines,400,short,$(CHECK_SPECS),--exclude-tags=extended)
+$(call cluster_lines,400,short,$(call starting_with,$(LONG_SPECS),$(CHECK_SPECS)),--exclude-tags=extended)
 wait $(BUSY_JOBS)
-$(call unit_lines,unit,$(CHECK_UNITS))
+$(call unit_lines,unit,$(call starting_with,$(SLOW_UNITS),$(CHECK_UNITS)))
 endef
 
 define plan_check-extended

@@ -115,16 +115,13 @@ function parts.list(f)
 	end)
 end
 
--- An idle server compacts by itself, but only after minutes. Linux by default writes a page back after WRITEBACK_S, so
--- this flushes the database as often, whatever the host's setting.
+-- An idle server compacts by itself, but only after minutes. It syncs its database every WRITEBACK_S, so this measures
+-- whole periods. It skips the first one, in which the compaction has left all pages clean.
 function parts.quiet(f)
 	f:call("POST", "/v1/cluster/compact")
-	f:flush()
+	tasks.sleep(WRITEBACK_S)
 	local bytes, cpu, began = steps.written_bytes { f.leader }, f:leader_cpu_s(), now()
-	for period = 1, math.ceil(QUIET_S / WRITEBACK_S) do
-		if period > 1 then f:flush() end
-		tasks.sleep(began + period * WRITEBACK_S - now())
-	end
+	tasks.sleep(math.ceil(QUIET_S / WRITEBACK_S) * WRITEBACK_S)
 	f.record("idle fleet, GB written a day", (steps.written_bytes { f.leader } - bytes) / (now() - began) * 86400 / 1e9)
 	f.record("idle fleet, % of a core", (f:leader_cpu_s() - cpu) / (now() - began) * 100)
 end

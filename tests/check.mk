@@ -21,7 +21,7 @@ cluster_lines = $(foreach f,$3,busted$(if $(filter $(ALONE_$2:%=tests/cluster/%_
 
 # Long property tests of code that other tests in `make check` also cover. They use smaller counts under ASan, so
 # `make check-extended` runs them on the normal build too.
-EXTENDED_UNITS := $(filter $(addprefix %/test_,service_replication fsm_random control_agreement raft_faults), \
+EXTENDED_UNITS := $(filter $(addprefix %/test_,service_replication fsm_random raft_faults), \
 	$(call all_units_of,release))
 # test_codec_suite needs test data from outside the project, so `make check` leaves it to the run under ASan.
 CHECK_UNITS := $(filter-out %/test_codec_suite $(EXTENDED_UNITS),$(call all_units_of,release))
@@ -52,8 +52,8 @@ WAITING_JOBS = $(shell expr $(JOBS) + 2)
 responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 
 # `make test` leaves the long property tests to `make check`. Each of these takes several seconds.
-SLOW_UNITS := $(addprefix %/test_,wal_disk control_compat raft_timing http_forward http_limits net_peers \
-	node_membership node_images node_cluster fsm_slots fsm_reader)
+SLOW_UNITS := $(addprefix %/test_,wal_disk control_agreement control_compat raft_timing http_forward http_limits \
+	net_peers node_membership node_images node_cluster fsm_slots fsm_reader)
 QUICK_UNITS := $(filter-out $(SLOW_UNITS),$(CHECK_UNITS))
 WITHOUT_SLOW_SPECS := $(addprefix --exclude-pattern=,^check_spec ^balancer ^hostile) --filter-out=checker \
 	--exclude-tags=extended

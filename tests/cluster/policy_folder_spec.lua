@@ -314,7 +314,7 @@ describe("an undo", function()
 		assert.not_matches("pushed", sh:ok("veena policy"))
 	end)
 
-	harness.case("refuses if one of the policies has changed since #extended", folder.options(), function(c)
+	harness.case("refuses if one of the policies has changed since", folder.options(), function(c)
 		local node, sh = folder.setup(c)
 		sh:ok(PUSH .. "p")
 		sh:write("p/lib/fleet.lua", folder.module("new"))

@@ -44,7 +44,7 @@ describe("failover with faults", function()
   end)
 end)
 
-describe("the rebalance during an upgrade of the brokers", function()
+describe("the engine during an upgrade of the brokers", function()
   -- "a" leads all six partitions at first. Returns how many each member leads in the end.
   local function count_leaders(versions, policies, is_cordoned)
     local members, assignments = {}, {}
@@ -65,6 +65,36 @@ describe("the rebalance during an upgrade of the brokers", function()
     assert.same({ 3, 0, 3 }, count_leaders{ 900, 1000, 900 })
     assert.same({ 6, 0, 0 }, count_leaders{ 900, 1000, 1000 })
     assert.same({ 2, 2, 2 }, count_leaders{ 1000, 1000, 1000 })
+  end)
+
+  local function two_new_brokers(third_version)
+    return { { id = "a", tags = { data_version = "800" } }, { id = "b", tags = { data_version = "800" } },
+      { id = "c", tags = { data_version = third_version } } }
+  end
+
+  it("copies to a broker that is older than the leader only for a drain", function()
+    local function count_copies(version, is_draining)
+      local members, assignments = two_new_brokers(version), {}
+      members[2].draining = is_draining
+      for p = 0, 5 do
+        assignments[p + 1] = { topic = "t", partition = p, owner_id = "a", replicas = { { id = "a" }, { id = "b" } } }
+      end
+      return veena.settle({ rebalance = veena.shipped("rebalance") }, veena.cluster{ members = members,
+        assignments = assignments, topics = { { name = "t", partitions = 6, replicas = 2 } } }):counts("c").replicas
+    end
+    assert.same({ 0, 4, 6 }, { count_copies("700"), count_copies("800"), count_copies("700", true) })
+  end)
+
+  it("starts each new partition on its oldest replica", function()
+    for _, partitions in ipairs{ 3, 108 } do
+      local cluster = veena.cluster{ members = two_new_brokers("700"),
+        topics = { { name = "t", partitions = partitions, replicas = 3 } } }
+      local intents = veena.try(veena.shipped("placement"), cluster, { topic = "t" }).intents
+      assert.equal(partitions, #intents)
+      for _, intent in ipairs(intents) do
+        assert.same({ "c", 3 }, { intent.replicas[1], #intent.replicas })
+      end
+    end
   end)
 
   it("lets a goal for leaders wait", function()

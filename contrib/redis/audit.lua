@@ -128,7 +128,7 @@ function audit.count_full_syncs(s)
     follower.syncs = loop.now() < (follower.unsettled_at or 0) + SETTLED_S and
       (follower.syncs or 0) + (is_new and 1 or 0) or 0
     follower.problem = follower.syncs > FULL_SYNCS_MAX and "it keeps starting full synchronisations; see the " ..
-      "primary's redis.log, and raise client-output-buffer-limit for replicas if that is the cause" or nil
+      "redis.log of both, and upgrade an older Redis or raise client-output-buffer-limit for replicas" or nil
   end
   s.full_syncs = count
 end

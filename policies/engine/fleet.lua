@@ -181,4 +181,11 @@ function fleet.level(items, field, share)
   end
 end
 
+---Compares the `data_version` tags. During a rolling upgrade, an older broker may be unable to follow a newer one.
+---@type fun(a: engine.Member, b: engine.Member): boolean
+function fleet.is_newer(a, b)
+  local version = a.tags.data_version
+  return version ~= nil and (tonumber(version) or 0) > (tonumber(b.tags.data_version) or 0)
+end
+
 return fleet

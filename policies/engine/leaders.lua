@@ -171,7 +171,7 @@ local function relieve(plan, m)
     for i = 1, entry.replicated and #entry or 0 do
       local p = entry.owners[i] == m.id and model.is_open(plan) and model.partition(plan, entry.topic, entry[i])
       local to = p and not successor.why_fixed(p) and successor.choose(plan, p)
-      if p and to and not successor.is_newer(to, m) then
+      if p and to and not fleet.is_newer(to, m) then
         model.transfer(plan, p, to, m.id .. " is cordoned")
       end
     end

@@ -4,6 +4,8 @@
 -- Partitions are read on demand. Each goal has an allowance of work, so that a plan fits the sandbox's budget on any
 -- cluster and a blocked goal cannot starve the next one.
 
+local fleet = require "engine.fleet"
+
 local model = {}
 
 ---@class engine.Plan: { [string]: any }
@@ -21,7 +23,7 @@ local model = {}
 ---@field busy boolean? a change is in flight or planned
 ---@field degraded boolean? a replica is missing, behind or unreachable
 
-model.WORK = require("engine.fleet").WORK
+model.WORK = fleet.WORK
 model.DISK_FULL = 0.98 -- not even a repair fills a disk beyond this fraction
 model.FAILED_COST = 1e300 -- stands in for the result of a hook that has failed; see engine.errors
 model.IN_FLIGHT, model.UNREPORTED = "moves in flight", "missing load reports"
@@ -347,6 +349,10 @@ function model.objection(plan, p, from, to, back)
       p.met_soft_rule = p.met_soft_rule or goal.soft
       return p.errors and p.errors[to] or goal.name
     end
+  end
+  -- Such a copy may fail again and again. A repair or a drain still tries it, because many versions are compatible.
+  if not is_urgent and p.leader and fleet.is_newer(p.leader, to) then
+    return "members with an older data_version"
   end
   local protection = plan.protects_logs and plan.cluster:protects(p.topic, p.partition, to.id, is_urgent)
   if protection then

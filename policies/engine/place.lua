@@ -454,6 +454,28 @@ local function explain(plan, topic, owners, fewest, count)
     .. (topic.parent and ", avoiding the owners of " .. topic.parent or "") .. exclusion
 end
 
+-- During a rolling upgrade, the oldest replica leads, because it may be unable to follow the others.
+local function lead_with_oldest(owners, targets)
+  local by_id = {}
+  for i = 1, #targets do
+    local m = targets[i]
+    if m.tags.data_version and not m.last_resort then
+      by_id[m.id] = m
+    end
+  end
+  if not next(by_id) then
+    return
+  end
+  for _, ids in pairs(owners) do
+    for i = 2, #ids do
+      local leader, follower = by_id[ids[1]], by_id[ids[i]]
+      if leader and follower and fleet.is_newer(leader, follower) then
+        ids[1], ids[i] = ids[i], ids[1]
+      end
+    end
+  end
+end
+
 local function assign(plan, partitions, targets)
   local topic, copies, pool = plan.new_topic, plan.copies, plan.pool
   local size = math.max(#partitions, topic.partitions or 0)
@@ -476,6 +498,9 @@ local function assign(plan, partitions, targets)
     or topic.parent or plan.has_last_resorts or plan.former_owners) and deal(q, partitions) or nil, copies
   if not owners then
     owners, fewest = list_owners(take_turns(plan, q, topic, partitions, targets, pool), copies)
+  end
+  if copies > 1 then
+    lead_with_oldest(owners, targets)
   end
   return owners, explain(plan, topic, owners, fewest, plan.target_count)
 end

@@ -1,23 +1,17 @@
 --!veena 2
 -- Applies the goals to the choice of a partition's next leader.
 
+local fleet = require "engine.fleet"
 local model = require "engine.model"
 
 local successor = {}
-
----Compares the `data_version` tags. During a rolling upgrade, an older broker may be unable to follow a newer one.
----@type fun(a: engine.Member, b: engine.Member): boolean
-function successor.is_newer(a, b)
-  local version = a.tags.data_version
-  return version ~= nil and (tonumber(version) or 0) > (tonumber(b.tags.data_version) or 0)
-end
 
 ---Returns what objects to a leadership transfer: the liveness policy, an upgrade, an earlier goal, or nil.
 ---@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member): string?
 function successor.objection(plan, p, to)
   if to.demoted then
     return "demoted members"
-  elseif p.leader and successor.is_newer(to, p.leader) then
+  elseif p.leader and fleet.is_newer(to, p.leader) then
     return "leaders with an older data_version"
   elseif plan.keeps_unmoved and (p.record.moved_at or 0) == 0 then
     return "partitions that have not moved"
@@ -41,9 +35,9 @@ function successor.choose(plan, p, accept)
   for _, r in ipairs(p.record.replicas) do
     local m = plan.by_id[r.id]
     if r.in_sync and not r.lagging and not r.fault and m and m ~= p.leader and m.eligible and m.responsive
-      and not m.demoted and (not accept or accept(m)) and not (best and successor.is_newer(m, best)) then
+      and not m.demoted and (not accept or accept(m)) and not (best and fleet.is_newer(m, best)) then
       local order = -1
-      if best and not successor.is_newer(best, m) then
+      if best and not fleet.is_newer(best, m) then
         order = model.compare(plan, "leader_cost", p, m, best)
       end
       if order < 0 or order == 0 and (m.leads + 1) / m.weight < (best.leads + 1) / best.weight then

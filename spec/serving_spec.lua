@@ -72,10 +72,10 @@ describe("the engine during an upgrade of the brokers", function()
       { id = "c", tags = { data_version = third_version } } }
   end
 
-  it("copies to a broker that is older than the leader only for a drain", function()
-    local function count_copies(version, is_draining)
+  it("copies to a broker that is older than the leader only for a drain that has no other target", function()
+    local function count_copies(version, is_draining, spare)
       local members, assignments = two_new_brokers(version), {}
-      members[2].draining = is_draining
+      members[2].draining, members[4] = is_draining, spare
       for p = 0, 5 do
         assignments[p + 1] = { topic = "t", partition = p, owner_id = "a", replicas = { { id = "a" }, { id = "b" } } }
       end
@@ -83,11 +83,25 @@ describe("the engine during an upgrade of the brokers", function()
         assignments = assignments, topics = { { name = "t", partitions = 6, replicas = 2 } } }):counts("c").replicas
     end
     assert.same({ 0, 4, 6 }, { count_copies("700"), count_copies("800"), count_copies("700", true) })
+    assert.equal(0, count_copies("700", true, { id = "d", tags = { data_version = "800" } }))
   end)
 
-  it("starts each new partition on its oldest replica", function()
-    for _, partitions in ipairs{ 3, 108 } do
-      local cluster = veena.cluster{ members = two_new_brokers("700"),
+  it("balances workers whatever their versions", function()
+    local members, assignments = two_new_brokers("700"), {}
+    for _, m in ipairs(members) do
+      m.kind = "worker"
+    end
+    for p = 0, 5 do
+      assignments[p + 1] = { topic = "t", partition = p, owner_id = "a" }
+    end
+    local settled = veena.settle({ rebalance = veena.shipped("rebalance") }, veena.cluster{ members = members,
+      assignments = assignments, topics = { { name = "t", partitions = 6, stateless = true } } })
+    assert.equal(2, settled:counts("c").owned)
+  end)
+
+  it("starts each new partition on the replica with the lowest version, or with none", function()
+    for partitions, members in pairs{ [3] = two_new_brokers("700"), [108] = two_new_brokers(nil) } do
+      local cluster = veena.cluster{ members = members,
         topics = { { name = "t", partitions = partitions, replicas = 3 } } }
       local intents = veena.try(veena.shipped("placement"), cluster, { topic = "t" }).intents
       assert.equal(partitions, #intents)

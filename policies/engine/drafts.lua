@@ -57,9 +57,11 @@ local function ranking(plan, list, p)
   return list[key]
 end
 
--- After a stalled move, only another target can show which of the two members is at fault.
-local function has_stalled(plan, p, m)
-  local skips = plan.goal.urgent and not p.waives_stalls and p.leader and m.stalled_from == p.leader.id
+-- After a stalled move, only another target can show which of the two members is at fault. A copy to an older
+-- broker is likely to stall too.
+local function may_stall(plan, p, m)
+  local skips = plan.goal.urgent and not p.waives_stalls and p.leader
+    and (m.stalled_from == p.leader.id or model.is_too_old(plan, p, m))
   p.met_stall = p.met_stall or skips
   return skips
 end
@@ -69,10 +71,11 @@ local function list_targets(plan, members, p, from, present)
   local targets, obstacle, cost = {}, nil, plan.goal.cost
   local costly = {} -- by site, the pool in which the site has been ruled out
   local is_by_site = #plan.costs == 1 and plan.costs[1].is_site
+  local has_version = p.leader and p.leader.tags.data_version
   for i = 1, #members do
     local m = members[i]
     if costly[m.site] ~= m.pool and (m.eligible or p.may_wait) and not model.holds(p, m)
-      and not (m.stalled_from and has_stalled(plan, p, m)) then
+      and not ((m.stalled_from or has_version) and may_stall(plan, p, m)) then
       plan.work = plan.work - 250
       local order = present and cost(plan, p, m, from) >= present and 1
         or targets[1] and model.compare(plan, "cost", p, m, targets[1], from) or -1

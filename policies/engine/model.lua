@@ -323,6 +323,12 @@ function model.immovable(plan, p, from)
   end
 end
 
+---Returns whether the member's version may be unable to copy from the partition's leader. Workers copy nothing.
+---@type fun(plan: engine.Plan, p: engine.Partition, m: engine.Member): boolean
+function model.is_too_old(plan, p, m)
+  return p.leader ~= nil and fleet.is_newer(p.leader, m) and not model.topic(plan, p.topic).stateless
+end
+
 local function has_space(m, p)
   return not m.peak or math.max(m.peak, m.bytes) + p.bytes <= m.capacity * model.DISK_FULL
 end
@@ -350,8 +356,8 @@ function model.objection(plan, p, from, to, back)
       return p.errors and p.errors[to] or goal.name
     end
   end
-  -- Such a copy may fail again and again. A repair or a drain still tries it, because many versions are compatible.
-  if not is_urgent and p.leader and fleet.is_newer(p.leader, to) then
+  -- A repair or a drain tries such a member as its last choice, because many versions are compatible.
+  if not is_urgent and model.is_too_old(plan, p, to) then
     return "members with an older data_version"
   end
   local protection = plan.protects_logs and plan.cluster:protects(p.topic, p.partition, to.id, is_urgent)

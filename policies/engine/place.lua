@@ -454,17 +454,22 @@ local function explain(plan, topic, owners, fewest, count)
     .. (topic.parent and ", avoiding the owners of " .. topic.parent or "") .. exclusion
 end
 
--- During a rolling upgrade, the oldest replica leads, because it may be unable to follow the others.
-local function lead_with_oldest(owners, targets)
-  local by_id = {}
-  for i = 1, #targets do
-    local m = targets[i]
-    if m.tags.data_version and not m.last_resort then
-      by_id[m.id] = m
+local function has_versions(members)
+  for i = 1, #members do
+    if members[i].tags.data_version then
+      return true
     end
   end
-  if not next(by_id) then
-    return
+  return false
+end
+
+-- During a rolling upgrade, the replica with the oldest version leads, because it may be unable to follow the others.
+local function lead_with_oldest(owners, targets)
+  local by_id = {}
+  for _, m in ipairs(targets) do
+    if not m.last_resort then
+      by_id[m.id] = m
+    end
   end
   for _, ids in pairs(owners) do
     for i = 2, #ids do
@@ -499,7 +504,7 @@ local function assign(plan, partitions, targets)
   if not owners then
     owners, fewest = list_owners(take_turns(plan, q, topic, partitions, targets, pool), copies)
   end
-  if copies > 1 then
+  if copies > 1 and has_versions(targets) then
     lead_with_oldest(owners, targets)
   end
   return owners, explain(plan, topic, owners, fewest, plan.target_count)

@@ -93,6 +93,7 @@ local function start_redis(c, prepare)
 	redis.begin(c, 2, prepare)
 	datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
 	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 2 }, 201)
+	redis.wait_copied(c) -- A replica without its first copy cannot take over.
 	redis.wait_in_sync(c, 2)
 end
 

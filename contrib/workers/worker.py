@@ -55,6 +55,8 @@ class Worker:
         cacert = os.getenv("VEENA_CACERT")
         self._tls = ssl.create_default_context(cafile=cacert or None)
         self._tls.verify_flags |= PARTIAL_CHAIN
+        # Python 3.13 would refuse a CA without a key usage, which the servers and all other clients accept.
+        self._tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
 
     def call(self, method: str, path: str, body: object, timeout: float) -> tuple[int, Any]:
         server = self.server

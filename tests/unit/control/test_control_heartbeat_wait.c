@@ -6,12 +6,12 @@
 
 #define DEFAULT_WAIT_MS (3000 / 7)
 
-static uint32_t wait_of_heartbeat(int broker, const char *body)
+static uint32_t wait_of_request(enum svc_op op, const char *id, const char *session, const char *body)
 {
-	struct svc_request rq = request_of(SVC_MEMBER_HEARTBEAT, NULL, body);
+	struct svc_request rq = request_of(op, NULL, body);
 
-	rq.member_id = str_of(ids[broker]);
-	rq.session = str_of(sessions[broker]);
+	rq.member_id = str_of(id);
+	rq.session = str_of(session);
 	last.count = 0;
 	svc_run(world.svc[0], &rq, on_done, &last);
 	assert_int_equal(world.proposal_count, 1);
@@ -20,6 +20,11 @@ static uint32_t wait_of_heartbeat(int broker, const char *body)
 	commit_one();
 	assert_answer(&last, 200, "");
 	return wait_ms;
+}
+
+static uint32_t wait_of_heartbeat(int broker, const char *body)
+{
+	return wait_of_request(SVC_MEMBER_HEARTBEAT, ids[broker], sessions[broker], body);
 }
 
 static void test_routine_heartbeat_waits_for_a_part_of_its_interval(void **state)
@@ -45,6 +50,35 @@ static void test_heartbeat_near_the_end_of_its_lease_does_not_wait(void **state)
 	assert_int_equal(wait_of_heartbeat(2, "{}"), SVC_HEARTBEAT_NO_WAIT);
 	hear("123", 3);
 	assert_int_equal(wait_of_heartbeat(2, "{}"), DEFAULT_WAIT_MS);
+}
+
+static void copy_field(const char *start_of_field, char value[64])
+{
+	assert_holds(&last, start_of_field);
+	assert_int_equal(sscanf(strstr(last.body, start_of_field) + strlen(start_of_field), "%63[^\",]", value), 1);
+}
+
+static void test_repeated_heartbeat_of_a_worker_waits_briefly(void **state)
+{
+	char id[64], secret[64], version[64], digest[64], session[160], body[192];
+
+	(void)state;
+	start(NEW, NULL);
+	migrate_to(FSM_FORMAT_6);
+	assert_int_equal(call(0, SVC_WORKER_REGISTER, "%s", "{'topics':['jobs']}"), 201);
+	copy_field("\"id\":\"", id);
+	copy_field("\"session\":\"", secret);
+	snprintf(session, sizeof(session), "%s:%s", id, secret);
+	wait_of_request(SVC_WORKER_HEARTBEAT, id, session, "{\"version\":0}");
+	copy_field("\"version\":", version);
+	copy_field("\"shards_digest\":\"", digest);
+
+	hear("123", 3);
+	snprintf(body, sizeof(body), "{\"version\":%s,\"shards_digest\":\"%s\"}", version, digest);
+	assert_int_equal(wait_of_request(SVC_WORKER_HEARTBEAT, id, session, body), DEFAULT_WAIT_MS);
+	hear("123", 3); /* That response is lost, and the worker times out. */
+	snprintf(body, sizeof(body), "{\"version\":%s}", version);
+	assert_int_equal(wait_of_request(SVC_WORKER_HEARTBEAT, id, session, body), 100);
 }
 
 static void test_prompted_heartbeat_does_not_wait(void **state)
@@ -90,6 +124,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(test_routine_heartbeat_waits_for_a_part_of_its_interval),
 		TEST(test_heartbeat_near_the_end_of_its_lease_does_not_wait),
+		TEST(test_repeated_heartbeat_of_a_worker_waits_briefly),
 		TEST(test_prompted_heartbeat_does_not_wait),
 		cmocka_unit_test(test_wait_lasts_only_while_heartbeats_keep_arriving),
 	};

@@ -57,11 +57,9 @@ local function ranking(plan, list, p)
   return list[key]
 end
 
--- After a stalled move, only another target can show which of the two members is at fault. A copy to an older
--- broker is likely to stall too.
-local function may_stall(plan, p, m)
-  local skips = plan.goal.urgent and not p.waives_stalls and p.leader
-    and (m.stalled_from == p.leader.id or model.is_too_old(plan, p, m))
+-- After a stalled move, only another target can show which of the two members is at fault.
+local function has_stalled(plan, p, m)
+  local skips = plan.goal.urgent and not p.waives_stalls and p.leader and m.stalled_from == p.leader.id
   p.met_stall = p.met_stall or skips
   return skips
 end
@@ -71,11 +69,10 @@ local function list_targets(plan, members, p, from, present)
   local targets, obstacle, cost = {}, nil, plan.goal.cost
   local costly = {} -- by site, the pool in which the site has been ruled out
   local is_by_site = #plan.costs == 1 and plan.costs[1].is_site
-  local has_version = p.leader and p.leader.tags.data_version
   for i = 1, #members do
     local m = members[i]
     if costly[m.site] ~= m.pool and (m.eligible or p.may_wait) and not model.holds(p, m)
-      and not ((m.stalled_from or has_version) and may_stall(plan, p, m)) then
+      and not (m.stalled_from and has_stalled(plan, p, m)) then
       plan.work = plan.work - 250
       local order = present and cost(plan, p, m, from) >= present and 1
         or targets[1] and model.compare(plan, "cost", p, m, targets[1], from) or -1
@@ -101,7 +98,9 @@ end
 -- Widens the choice for an urgent move that has found no target. Returns false if nothing more may be given up. A known
 -- disk is preferred to an unknown one.
 local function relax(plan, p, from)
-  if p.met_stall and not p.waives_stalls then
+  if p.met_old_version and not p.waives_versions then
+    p.waives_versions = true
+  elseif p.met_stall and not p.waives_stalls then
     p.waives_stalls = true
   elseif not plan.goal.urgent or p.met_soft_rule and not disks.is_repair(p, from) then
     return false

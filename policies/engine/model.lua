@@ -323,9 +323,8 @@ function model.immovable(plan, p, from)
   end
 end
 
----Returns whether the member's version may be unable to copy from the partition's leader. Workers copy nothing.
----@type fun(plan: engine.Plan, p: engine.Partition, m: engine.Member): boolean
-function model.is_too_old(plan, p, m)
+-- Returns whether the member's version may be unable to copy from the partition's leader. Workers copy nothing.
+local function is_too_old(plan, p, m)
   return p.leader ~= nil and fleet.is_newer(p.leader, m) and not model.topic(plan, p.topic).stateless
 end
 
@@ -356,8 +355,9 @@ function model.objection(plan, p, from, to, back)
       return p.errors and p.errors[to] or goal.name
     end
   end
-  -- A repair or a drain tries such a member as its last choice, because many versions are compatible.
-  if not is_urgent and model.is_too_old(plan, p, to) then
+  -- A repair or a drain tries such a member if it finds no other, because many versions are compatible.
+  if is_too_old(plan, p, to) and not (is_urgent and p.waives_versions) then
+    p.met_old_version = is_urgent
     return "members with an older data_version"
   end
   local protection = plan.protects_logs and plan.cluster:protects(p.topic, p.partition, to.id, is_urgent)

@@ -8,13 +8,15 @@
 #define INTERVAL_DIVISOR 7
 #define WAIT_MAX_MS 500
 
-/* A new leader does not know how long the members have been trying to reach one. */
+/* A new leader does not know how long the members of its predecessor have been trying to reach one. */
 static bool may_be_near_end_of_lease(struct svc_task *t, const struct fsm_broker *broker,
                                      const struct member_timing *timing)
 {
-	const uint64_t leader_for_ms = clock_mono_ms() - svc_node_status(t->svc, NULL)->leader_since_ms;
+	const struct node_status *node = svc_node_status(t->svc, NULL);
+	const bool has_new_leader =
+	    broker->registration < node->term_start && clock_mono_ms() - node->leader_since_ms < timing->heartbeat_ms;
 
-	return broker->status != FSM_BROKER_ACTIVE || leader_for_ms < timing->heartbeat_ms ||
+	return broker->status != FSM_BROKER_ACTIVE || has_new_leader ||
 	       svc_control_silence_ms(t->rq.member_id) > (int64_t)broker->lease.ms / 2;
 }
 
@@ -30,7 +32,8 @@ static bool is_prompted(struct store_txn *txn, struct str id)
 uint32_t svc_heartbeat_wait_ms(struct svc_task *t, struct store_txn *txn, const struct fsm_broker *broker,
                                const struct member_timing *timing)
 {
-	const uint64_t wait_ms = timing->heartbeat_ms / INTERVAL_DIVISOR;
+	/* Round up. A server's own heartbeat ends the wait once per interval, so a remainder would get an entry too. */
+	const uint64_t wait_ms = (timing->heartbeat_ms + INTERVAL_DIVISOR - 1) / INTERVAL_DIVISOR;
 
 	if (may_be_near_end_of_lease(t, broker, timing) || is_prompted(txn, t->rq.member_id))
 		return SVC_HEARTBEAT_NO_WAIT;

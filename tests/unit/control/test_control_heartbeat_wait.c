@@ -4,7 +4,7 @@
 #include "node/heartbeats.h"
 #include "service/members/heartbeat_wait.h"
 
-#define DEFAULT_WAIT_MS (3000 / 7)
+#define DEFAULT_WAIT_MS 429 /* a seventh of 3 s */
 
 static uint32_t wait_of_request(enum svc_op op, const char *id, const char *session, const char *body)
 {
@@ -45,7 +45,11 @@ static void test_heartbeat_near_the_end_of_its_lease_does_not_wait(void **state)
 	hear("12", 15);
 	assert_int_equal(wait_of_heartbeat(3, "{}"), SVC_HEARTBEAT_NO_WAIT);
 
+	/* Only a broker that registered before the election can have been without a leader. */
 	world.status.leader_since_ms = now;
+	world.version++;
+	assert_int_equal(wait_of_heartbeat(2, "{}"), DEFAULT_WAIT_MS);
+	world.status.term_start = world.index;
 	world.version++;
 	assert_int_equal(wait_of_heartbeat(2, "{}"), SVC_HEARTBEAT_NO_WAIT);
 	hear("123", 3);

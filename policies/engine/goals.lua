@@ -189,6 +189,7 @@ function goals.prepare_placement(cluster, params)
   if plan.has_hooks or plan.is_detailed then
     require "engine.model"
   end
+  plan.prepared_overview = cluster:overview()
   prepared_plan = plan
 end
 

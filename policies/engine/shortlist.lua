@@ -19,7 +19,7 @@ end
 ---@type fun(plan: engine.Plan, topic: table, is_exposed: boolean, revisions: integer): engine.Member[]?
 return function(plan, topic, is_exposed, revisions)
   local cluster, size, copies = plan.cluster, topic.partitions or 0, math.max(topic.replicas or 1, 1)
-  local overview = cluster:overview()
+  local overview = plan.prepared_overview or cluster:overview()
   if overview.members < math.max(LARGE_FLEET, 2 * size * copies) or is_exposed and not overview.is_built_in then
     return nil
   elseif size == 0 or not follows_counts(plan, topic) or next(cluster:holders(topic.name)) then

@@ -15,7 +15,7 @@
 #include "fsm/topics/topics.h"
 
 #define FORMING_WAIT_MS 2000
-#define WAKE_EVERY_NS 300000
+#define WAKE_EVERY_NS 4000000
 #define FILES_EVERY_MS 1000 /* a server that does not lead says what its files are, too */
 
 void requests_init(struct requests *r, struct control *c, const char *policy_dir)
@@ -95,7 +95,8 @@ static void place(struct requests *r, struct svc_placement *p, uint64_t now_ms)
 	answer(p, SVC_PLACE_DONE);
 }
 
-/* Waking an HTTP thread for each result would cost as much as a placement, so it is woken for several at once. */
+/* Results that reach an HTTP thread together also share a sync of the log and a transaction on every server. Those cost
+ * more than a placement, so the thread is woken for many results at once. */
 static void place_waiting(struct requests *r, uint64_t now_ms)
 {
 	uint64_t woken_ns = clock_mono_ns();

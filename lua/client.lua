@@ -172,6 +172,14 @@ local function attempt(c, request, path, mode, silence_s)
   return answer, kind, message
 end
 
+---Returns a client whose writes apply only while the record still has this entity tag.
+---@param etag string
+---@return table
+function client:if_match(etag)
+  -- A proxy that compresses responses marks the tag as weak.
+  return setmetatable({ headers = { "If-Match: " .. etag:gsub("^W/", "") } }, { __index = self })
+end
+
 -- `headers` of a client, if set, is a list of further lines that go with each request.
 function client:exchange(method, path, body)
   return attempt(self, { method = method, body = body }, path, changes_nothing(method, path) and "read" or "write")

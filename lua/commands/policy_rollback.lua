@@ -221,8 +221,7 @@ local function send_one_by_one(c, steps, note, is_dry)
   merged[field] = json.array{}
   for i, step in ipairs(steps) do
     local method, path, body = build_request(step.kind, step.version, note)
-    local conditional = setmetatable({ headers = { ('If-Match: "%016x"'):format(step.newest.version) } },
-      { __index = c })
+    local conditional = c:if_match(('"%016x"'):format(step.newest.version))
     local result, failure = client.try(c.call, conditional, method, is_dry and with_dry_run(path) or path, body)
     if failure and i > 1 and not is_dry then
       failure.message = ("%s; %d of %d policies were rolled back, so roll back %s and the rest with " ..

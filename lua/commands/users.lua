@@ -111,9 +111,7 @@ local function add_grants(c, user, etag, added)
   for _, grant in ipairs(subtract_grants(added, grants)) do
     table.insert(grants, grant)
   end
-  -- A proxy that compresses responses marks the tag as weak.
-  local conditional = setmetatable({ headers = { "If-Match: " .. etag:gsub("^W/", "") } }, { __index = c })
-  return conditional:call("PUT", user_path(user.username, "grants"), { grants = grants })
+  return c:if_match(etag):call("PUT", user_path(user.username, "grants"), { grants = grants })
 end
 
 local function time_of(ms)

@@ -86,6 +86,22 @@ describe("the engine during an upgrade of the brokers", function()
     assert.equal(0, count_copies("700", true, { id = "d", tags = { data_version = "800" } }))
   end)
 
+  it("tries an older broker before one to which the drain has stalled", function()
+    for _, stalled_version in ipairs{ "800", "700" } do
+      local members = two_new_brokers(stalled_version)
+      members[2].draining, members[4] = true, { id = "d", tags = { data_version = "700" } }
+      for _, m in ipairs(members) do
+        m.features = { "lease" } -- Without progress reports, the first stall is not blamed on the target.
+      end
+      local timeline = veena.timeline({}, veena.cluster{ members = members,
+        assignments = { { topic = "t", partition = 0, owner_id = "a", replicas = { { id = "a" }, { id = "b" } } } },
+        topics = { { name = "t", partitions = 1, replicas = 2 } } }):stall("c"):advance(620)
+      local verdicts = timeline.report.verdicts
+      assert.same({ 1, "c", "abort" }, { #verdicts, verdicts[1].member, verdicts[1].action })
+      assert.same({ 0, 1 }, { timeline.cluster:counts("b").replicas, timeline.cluster:counts("d").replicas })
+    end
+  end)
+
   it("balances workers whatever their versions", function()
     local members, assignments = two_new_brokers("700"), {}
     for _, m in ipairs(members) do

@@ -102,6 +102,36 @@ describe("the engine during an upgrade of the brokers", function()
     end
   end)
 
+  it("repairs onto an avoided broker if there is no other, even if it is older", function()
+    for _, version in ipairs{ "800", "700" } do
+      local members = two_new_brokers(version)
+      for _, m in ipairs(members) do
+        m.features = { "lease", "progress", "protocol_3" }
+      end
+      local timeline = veena.timeline({}, veena.cluster{ members = members,
+        assignments = { { topic = "t", partition = 0, owner_id = "a", replicas = { { id = "a" }, { id = "b" } } } },
+        topics = { { name = "t", partitions = 1, replicas = 2 } } }:after{ draining = { "b" } }):stall("c"):advance(65)
+      assert.is_false(timeline.cluster:member("c").placeable)
+      local described = veena.json(veena.describe(timeline.cluster))
+      described.topics[1].replicas = 3
+      local intents = veena.try(veena.shipped("rebalance"), veena.cluster(described)).intents
+      assert.equal("c", intents[1] and intents[1].to, version)
+    end
+  end)
+
+  it("lets an older broker that drains later take the replica of an earlier drain", function()
+    for _, version in ipairs{ "800", "700" } do
+      local members, assignments = two_new_brokers(version), {}
+      members[2].draining, members[3].draining = true, true
+      for i, id in ipairs{ "b", "c", "c" } do
+        assignments[i] = { topic = "t", partition = i - 1, owner_id = "a", replicas = { { id = "a" }, { id = id } } }
+      end
+      local settled = veena.settle({ rebalance = veena.shipped("rebalance") }, veena.cluster{ members = members,
+        assignments = assignments, topics = { { name = "t", partitions = 3, replicas = 2 } } })
+      assert.equal(3, settled:counts("c").replicas, version)
+    end
+  end)
+
   it("balances workers whatever their versions", function()
     local members, assignments = two_new_brokers("700"), {}
     for _, m in ipairs(members) do

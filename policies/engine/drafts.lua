@@ -150,6 +150,7 @@ function drafts.add(plan, list, p, from, reason, present)
     best, choices = choose_target(plan, p, targets)
     obstacle = targets[1] and "silent members" or why
     if not best and list.last_resort then
+      p.waives_versions = true -- `relax` has not seen these members, and they may be older too.
       best, obstacle = list.last_resort(plan, p, from, obstacle)
     end
   end

@@ -71,7 +71,8 @@ local function find_postponed_goals(report, minimal, add)
   end
 end
 
-local function find_lost_racks(report, plan, add)
+-- A loss counts even if no plan could avoid it, because the failure of one rack then takes more of the replicas.
+local function find_lost_racks(report, plan, repairs_racks, add)
   local usable = {}
   for _, m in ipairs(report.after.members) do
     if m.state == "up" then
@@ -81,11 +82,18 @@ local function find_lost_racks(report, plan, add)
   local most = plan:count_racks(usable)
   local found = select_changes(plan, function(change)
     local ids = change.replicas
-    return plan:count_racks(ids) < math.min(#ids, most, plan:count_racks(change.partition.replicas))
+    return plan:count_racks(ids) < math.min(#ids, plan:count_racks(change.partition.replicas))
   end)
-  if found[1] then
-    add("%s would lose a rack, such as %s; try adding --goal sites", partitions(#found), name_of(found[1].partition))
+  if not found[1] then
+    return
   end
+  local hint = ""
+  if plan:count_racks(found[1].replicas) >= most then
+    hint = ("; the remaining brokers are in only %s"):format(text.count(most, "rack"))
+  elseif not repairs_racks then
+    hint = "; try adding --goal sites"
+  end
+  add("%s would lose a rack, such as %s%s", partitions(#found), name_of(found[1].partition), hint)
 end
 
 -- A minimal plan need not correct other violations, but it must not add to them.
@@ -97,9 +105,8 @@ local function find_broken_rules(report, plan, add)
   for _, violation in ipairs(report.before.violations) do
     before[violation.goal] = violation.partitions
   end
-  if not is_requested("sites") then
-    find_lost_racks(report, plan, add)
-  elseif report.after.site_violations > 0 then
+  find_lost_racks(report, plan, is_requested("sites"), add)
+  if is_requested("sites") and report.after.site_violations > 0 then
     add("%s would be in fewer racks than possible", partitions(report.after.site_violations))
   end
   for _, violation in ipairs(report.after.violations) do

@@ -177,6 +177,20 @@ describe("a plan for Kafka", function()
 		assert.equal(0, plan(sh, "--replicas t=2 --goal sites --strict").after.site_violations)
 	end)
 
+	case("is incomplete if the drain of a rack makes replicas share one", function(sh)
+		local brokers = "1 a\n2 b\n3 c\n4 a\n5 b\n6 c"
+		save(sh, rows_of("1,2,3", "4,5,6"), brokers)
+		for _, options in ipairs { "--minimal", "--goal sites", "" } do
+			local _, warnings = plan(sh, "--drain rack=c --strict --batches b " .. options, 1)
+			assert.matches("2 partitions would lose a rack, such as t/%d; the remaining brokers are in only 2 racks", warnings)
+			sh:ok("test ! -e b")
+		end
+		assert.equal(2, #plan(sh, "--drain rack=c --minimal").moves)
+		plan(sh, "--drain rack=c --replicas t=2 --minimal --strict")
+		save(sh, rows_of("1,3", "5,6"), brokers)
+		plan(sh, "--drain rack=c --minimal --strict")
+	end)
+
 	case("is incomplete if a broker that is down prevents a fill or a goal", function(sh)
 		save(sh, rows_of("2,1,3/2,3", "2,3,1/2,3", "2,1,3/2,3"), "2 a\n3 b\n4 a")
 		assert.matches("incomplete: broker 4 stays empty", select(2, plan(sh, "--fill 4 --strict", 1)))

@@ -267,7 +267,7 @@ end
 local function show_effect(call, change, cluster, policies, groups, found, limit_s)
   local report, final = simulate.run_policies(policies, cluster, { deadline_ms = deadline_ms(limit_s) }, groups)
   if has_effect(report) then
-    show_on_stderr(call, found, simulate.show_moves, report)
+    show_on_stderr(call, found, simulate.show_moves, report, false, true)
   end
   found:warn(advice.after_simulation(policies, report))
   if report.converged and report.after.violations[1] then

@@ -334,8 +334,10 @@ local function show_verdicts(report, all)
   end
 end
 
----@type fun(report: table, all: boolean?)
-local function show_moves(report, all)
+---Scripts read a piped report, so it keeps its form. A review goes to standard error, and is always for a person.
+---@type fun(report: table, all: boolean?, is_review: boolean?)
+local function show_moves(report, all, is_review)
+  local is_for_person = is_review or output.is_for_terminal()
   show_verdicts(report, all)
   show_list({ "MOVE", "FROM", "TO", "SIZE", "REASON" }, report.moves, all, function(m)
     return { m.topic .. "/" .. m.partition, m.from or "-", m.to, m.bytes and format_bytes(m.bytes) or "-", m.reason }
@@ -345,9 +347,9 @@ local function show_moves(report, all)
     function(name) return { name } end)
   show_list({ "BELOW MIN IN SYNC" }, (report.during or report.after).below_min_in_sync_partitions or {}, all,
     function(name) return { name } end)
-  -- Scripts read the summary, but for a person it is only zeros if the cluster has nothing but shards.
+  -- The brokers' summary is only zeros if the cluster has nothing but shards.
   local has_only_shards = report.after.partitions == 0 and report.quorum and (report.workers or {})[1]
-  local shows_summary = not (has_only_shards and output.is_for_terminal())
+  local shows_summary = not (has_only_shards and is_for_person)
   if shows_summary then
     show_summary(report)
   end

@@ -50,6 +50,22 @@ describe("workers", function()
 		assert.same({}, try("rebalance", { page_token = "" }).view.topics)
 	end)
 
+	harness.case("are previewed in their own terms", CLUSTER, function(c)
+		local _, fleet, sh = begin(c, 4)
+		fleet:add(JOBS, { disk = "hdd" }, { name = "hdd" })
+		fleet:add(JOBS, { disk = "ssd" }, { name = "ssd" })
+		fleet:settle(4)
+		sh:write("layout.lua", SSD_ONLY)
+		local piped = sh:ok("veena simulate layout.lua", "bytes to copy")
+		local on_terminal = sh:ok("veena simulate layout.lua --style terminal")
+		local review = sh:ok("veena policy push --no-check layout layout.lua 2>&1")
+		assert.matches("converged: blocked: ", piped)
+		for _, out in ipairs { on_terminal, review } do
+			assert.matches("workers of jobs", out)
+			assert.not_matches("bytes to copy", out)
+		end
+	end)
+
 	harness.case("of two groups are each previewed once", CLUSTER, function(c)
 		local _, fleet, sh = begin(c, 4)
 		sh:ok("veena topics create jobs2 --stateless --partitions 2")

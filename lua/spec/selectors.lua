@@ -24,6 +24,20 @@ function selectors.match(c, selector)
   return ids
 end
 
+---Raises the error for a selector that matches no member. A worker's id starts with its name, so that id is a hint.
+---@param selector string
+---@param clusters table[]
+function selectors.reject(selector, clusters)
+  for _, c in ipairs(clusters) do
+    for _, m in ipairs(c:members()) do
+      if m.id:sub(1, #selector + 1) == selector .. "-" then
+        error(("no member matches '%s'; did you mean %s?"):format(selector, m.id), 0)
+      end
+    end
+  end
+  error(("no member matches '%s'; expected a member's id or TAG=VALUE"):format(selector), 0)
+end
+
 ---Returns each selected member once. A selector that matches no member is an error.
 ---@param c table cluster
 ---@param list? string[]|string
@@ -33,7 +47,7 @@ function selectors.select(c, list)
   for _, selector in ipairs(type(list) == "string" and { list } or list --[[@as string[] ]] or {}) do
     local matches = selectors.match(c, selector)
     if not matches[1] then
-      error(("no member matches '%s'; expected a broker's id or TAG=VALUE"):format(selector), 0)
+      selectors.reject(selector, { c })
     end
     for _, id in ipairs(matches) do
       if not is_selected[id] then

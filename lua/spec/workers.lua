@@ -6,6 +6,8 @@ local veena = require "veena.spec"
 
 local workers = {}
 
+local EVENT_TEXTS = { fail = "has failed", stop = "has stopped", restart = "is restarting" }
+
 ---@param group table
 ---@return string[]
 function workers.topics(group)
@@ -90,7 +92,7 @@ function workers.check_rules(policies, groups)
   return warnings
 end
 
--- Returns the selectors that are left for the brokers. One that matches nothing stays, so that it is reported.
+-- Returns the selectors that are left for the brokers.
 local function share_selectors(list, brokers, groups, scenarios, field)
   local left = {}
   for _, selector in ipairs(list or {}) do
@@ -101,11 +103,41 @@ local function share_selectors(list, brokers, groups, scenarios, field)
         is_used = true
       end
     end
-    if not is_used or selectors.match(brokers, selector)[1] then
+    if selectors.match(brokers, selector)[1] then
       table.insert(left, selector)
+    elseif not is_used then
+      selectors.reject(selector, { brokers, table.unpack(groups) })
     end
   end
   return left
+end
+
+---@param groups table[]
+---@param scenario veena.Scenario
+---@return table<string, string> reasons what happens to each worker, by its id
+local function describe_events(groups, scenario)
+  local reasons = {}
+  for _, field in ipairs{ "restart", "stop", "fail" } do
+    for _, selector in ipairs(scenario[field] or {}) do
+      for _, group in ipairs(groups) do
+        for _, id in ipairs(selectors.match(group, selector)) do
+          reasons[id] = id .. " " .. EVENT_TEXTS[field]
+        end
+      end
+    end
+  end
+  return reasons
+end
+
+---The policy sees each event as a drain, so its reasons must be corrected.
+---@param report table
+---@param reasons table<string, string> by the worker's id
+local function correct_reasons(report, reasons)
+  local pattern = "(%S+) is draining"
+  report.reason = report.reason:gsub(pattern, reasons)
+  for _, move in ipairs(report.moves) do
+    move.reason = move.reason and move.reason:gsub(pattern, reasons)
+  end
 end
 
 ---Like veena.simulate, but the report also has `workers`: one report for each group, with its `topics`. A worker that
@@ -116,7 +148,7 @@ end
 ---@param scenario veena.Scenario loses the selectors that match only workers
 ---@return table report, table cluster
 function workers.simulate(policies, brokers, groups, scenario)
-  local scenarios = {}
+  local scenarios, reasons = {}, describe_events(groups, scenario)
   for i = 1, #groups do
     scenarios[i] = { drain = {}, restart = {}, down_s = scenario.down_s, passes = scenario.passes,
       wait_s = scenario.wait_s, deadline_ms = scenario.deadline_ms }
@@ -135,6 +167,7 @@ function workers.simulate(policies, brokers, groups, scenario)
     for i, group in ipairs(groups) do
       report.workers[i] = veena.simulate(tolerant, group, scenarios[i])
       report.workers[i].topics = workers.topics(group)
+      correct_reasons(report.workers[i], reasons)
     end
   end
   return report, final

@@ -52,9 +52,16 @@ describe("workers", function()
 
 	harness.case("are previewed in their own terms", CLUSTER, function(c)
 		local _, fleet, sh = begin(c, 4)
-		fleet:add(JOBS, { disk = "hdd" }, { name = "hdd" })
+		local hdd = fleet:add(JOBS, { disk = "hdd" }, { name = "hdd" })
 		fleet:add(JOBS, { disk = "ssd" }, { name = "ssd" })
 		fleet:settle(4)
+		for event, text in pairs { fail = "has failed", stop = "has stopped", restart = "is restarting",
+			drain = "is draining" } do
+			sh:ok(("veena simulate --%s disk=hdd"):format(event), hdd.id .. " " .. text)
+		end
+		assert.not_matches("draining", sh:ok("veena simulate --fail disk=hdd --fail disk=ssd"))
+		sh:exits(1, "veena simulate --fail hdd", "did you mean " .. hdd.id)
+
 		sh:write("layout.lua", SSD_ONLY)
 		local piped = sh:ok("veena simulate layout.lua", "bytes to copy")
 		local on_terminal = sh:ok("veena simulate layout.lua --style terminal")

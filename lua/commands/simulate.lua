@@ -25,6 +25,7 @@ local BOUNDS = { add = { 0, 1000 }, passes = { 1, 1000000 }, wait = { 0, 1000000
   ["for"] = { 0, 31536000 }, downtime = { 0, 86400 } }
 local LARGE = 2000 -- partitions; above this, max_moves is raised to save passes
 local SET_ASIDE_FORMAT = 5
+local BALANCE_GOALS = { load = true, replicas = true, topics = true, leader_load = true, leaders = true }
 local BAR_WIDTH, MEMBERS_SHOWN, ITEMS_SHOWN = 16, 24, 10
 
 -- ---- arguments ----
@@ -243,7 +244,27 @@ local function add_violations(r, add)
   end
 end
 
-local function show_summary(r)
+---A rule that keeps the members uneven works as intended, but the policy calls that "blocked", as it does a drain that
+---cannot finish. Rewords the reason if only balance is blocked, and only by goals or parameters.
+---@param r table the report of the brokers, or of a group of workers
+---@return string
+local function reword_reason(r)
+  local notes = r.converged and r.reason:match("^blocked: (.+)")
+  if not notes then
+    return r.reason
+  end
+  local limits = {}
+  for note in notes:gmatch("[^; ][^;]*") do
+    local gap, goal, obstacle = note:match("^(.*) %(goal ([^:,]+)[^,]*, blocked by (%S+)%)$")
+    if not BALANCE_GOALS[goal] then
+      return r.reason
+    end
+    table.insert(limits, ("as %s allows (%s)"):format(obstacle, gap))
+  end
+  return "as even " .. table.concat(limits, ", and ")
+end
+
+local function show_summary(r, is_for_person)
   local facts = {}
   local function add(name, format, ...)
     facts[#facts + 1] = { name, format:format(...) }
@@ -294,14 +315,14 @@ local function show_summary(r)
   end
   if r.quorum then
     add("result", "%s in pass %d with max_moves %d: %s", r.converged and "converged" or "NOT converged", r.passes,
-      r.max_moves, r.reason)
+      r.max_moves, is_for_person and reword_reason(r) or r.reason)
   else
     add("result", "the servers would lose their quorum, so no partition would fail over or move")
   end
   output.facts(facts)
 end
 
-local function show_workers(r, all)
+local function show_workers(r, all, is_for_person)
   local facts = {}
   local function add(name, format, ...)
     table.insert(facts, { name, format:format(...) })
@@ -323,7 +344,8 @@ local function show_workers(r, all)
       add("no successor", "%d shards of %s", m.replicas, m.id)
     end
   end
-  add("result", "%s: %s", r.converged and "converged" or "NOT converged", r.reason)
+  add("result", "%s: %s", r.converged and "converged" or "NOT converged",
+    is_for_person and reword_reason(r) or r.reason)
   output.facts(facts)
 end
 
@@ -351,13 +373,13 @@ local function show_moves(report, all, is_review)
   local has_only_shards = report.after.partitions == 0 and report.quorum and (report.workers or {})[1]
   local shows_summary = not (has_only_shards and is_for_person)
   if shows_summary then
-    show_summary(report)
+    show_summary(report, is_for_person)
   end
   for i, part in ipairs(report.workers or {}) do
     if shows_summary or i > 1 then
       print()
     end
-    show_workers(part, all)
+    show_workers(part, all, is_for_person)
   end
 end
 

@@ -5,6 +5,7 @@ local harness = require "cluster.harness"
 local stream = require "cluster.stream"
 
 local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
+local NO_BROKERS = { nodes = 1, alone = true, auth = CLUSTER.auth, flags = { "--own-partitions", "off" } }
 local JOBS = { "jobs" }
 
 local function find_reason(node, code)
@@ -50,7 +51,7 @@ describe("workers", function()
 		assert.same({}, try("rebalance", { page_token = "" }).view.topics)
 	end)
 
-	harness.case("are previewed in their own terms", CLUSTER, function(c)
+	harness.case("are previewed in their own terms", NO_BROKERS, function(c)
 		local _, fleet, sh = begin(c, 4)
 		local hdd = fleet:add(JOBS, { disk = "hdd" }, { name = "hdd" })
 		fleet:add(JOBS, { disk = "ssd" }, { name = "ssd" })
@@ -63,6 +64,7 @@ describe("workers", function()
 		sh:exits(1, "veena simulate --fail hdd", "did you mean " .. hdd.id)
 
 		sh:write("layout.lua", SSD_ONLY)
+		sh:ok("veena simulate layout.lua --drain disk=ssd --style terminal", "converged: blocked: ")
 		local piped = sh:ok("veena simulate layout.lua", "bytes to copy")
 		local on_terminal = sh:ok("veena simulate layout.lua --style terminal")
 		local review = sh:ok("veena policy push --no-check layout layout.lua 2>&1")
@@ -70,6 +72,7 @@ describe("workers", function()
 		for _, out in ipairs { on_terminal, review } do
 			assert.matches("workers of jobs", out)
 			assert.not_matches("bytes to copy", out)
+			assert.matches("converged: as even as ssd_only allows %(ssd%-%x+ has 4, hdd%-%x+ has 0%)", out)
 		end
 	end)
 

@@ -53,14 +53,20 @@ local DESCRIBE = {
   partitions = function(item)
     return item.value, "a broker that has not reported may store more", "veena recovery adopt"
   end,
+  -- A log that a move has left behind looks like that of an added replica, so the count is not a recommendation.
   replicas = function(item)
     if item.reported then
-      return item.value, ("brokers store %d logs"):format(item.reported), "--replicas " .. item.reported
+      return item.value, ("brokers store %d logs, but moves also leave logs"):format(item.reported), "--replicas N"
     end
     return item.value, "guessed", "--replicas N"
   end,
-  -- With two replicas, a minimum of 2 stops writes at the first failure, so it is not the obvious choice.
-  min_in_sync = function(item) return item.value, "guessed", "--min-in-sync " .. (item.replicas > 2 and 2 or "N") end,
+  min_in_sync = function(item)
+    if not item.is_adopted then
+      return item.value, "may have been higher, if replicas was", "--min-in-sync N"
+    end
+    -- With two replicas, a minimum of 2 stops writes at the first failure, so it is not the obvious choice.
+    return item.value, "guessed", "--min-in-sync " .. (item.replicas > 2 and 2 or "N")
+  end,
   retention_ms = function() return "forever", "guessed", "--retention-ms DURATION" end,
   labels = function() return "-", "guessed", "--labels K=V" end,
 }

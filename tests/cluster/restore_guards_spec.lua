@@ -274,16 +274,19 @@ describe("guessed settings", function()
 		end
 		for _, command in ipairs { "status", "adopt", "status", "finish --dry-run" } do
 			local out = site.sh:ok("veena recovery " .. command)
-			for _, remedy in ipairs { "raised --replicas 3", "raised --min-in-sync 2", "late --replicas N",
+			for _, remedy in ipairs { "raised --replicas N", "raised --min-in-sync N", "late --replicas N",
 				"late --min-in-sync 2", "late --retention-ms", "late --labels" } do
 				assert.matches("veena topics alter " .. remedy, out, 1, true)
 			end
 			assert.not_matches("alter same", out)
+			-- A decommission after the backup leaves the same reports as a raised count.
+			assert.matches("raised +replicas +2 +brokers store 3 logs, but moves also leave logs", out)
+			assert.not_matches("raised [^\n]*guessed", out)
 		end
 		site.sh:ok("veena topics alter late --min-in-sync 2 --retention-ms 7d --labels team=a")
 		local left = site.node:get("/v1/recovery?topic=late", 200).json.settings
 		assert.same({ 1, "replicas" }, { #left, left[1].setting })
-		site.sh:ok("veena --yes recovery finish", "raised --replicas 3")
+		site.sh:ok("veena --yes recovery finish", "raised --replicas N")
 		assert.not_matches("alter", site.sh:ok("veena recovery hold && veena recovery status"))
 	end)
 
@@ -294,7 +297,7 @@ describe("guessed settings", function()
 		site:report("b2", { log(LATE, 0, 5, 1) })
 		site.sh:ok("veena --yes recovery release")
 		site:report("b3", { log(LATE, 0, 5, 1) })
-		site.sh:ok("veena recovery status", "late --replicas 3")
+		site.sh:ok("veena recovery status", "brokers store 3 logs")
 		site.sh:ok("veena recovery status", "check the settings below; then")
 	end)
 
@@ -303,9 +306,9 @@ describe("guessed settings", function()
 		local old = site:create("t", 1, 3)
 		site.sh:ok("veena --yes topics delete t && veena topics create t -p 1 -r 1 && veena recovery hold")
 		for _, id in ipairs { "b1", "b2", "b3" } do site:report(id, { log(old, 0, 5, 1) }) end
-		site.sh:ok("veena --yes recovery adopt t --id " .. old.topic_id, "t --replicas 3")
-		site.sh:ok("veena recovery status", "t --replicas 3")
-		site.sh:ok("veena recovery status", "t --min-in-sync 2")
+		site.sh:ok("veena --yes recovery adopt t --id " .. old.topic_id, "t --replicas N")
+		site.sh:ok("veena recovery status", "t --replicas N")
+		site.sh:ok("veena recovery status", "t --min-in-sync N")
 	end)
 end)
 

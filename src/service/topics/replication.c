@@ -82,20 +82,39 @@ static void warn_below_minimum(struct svc_task *t, uint64_t count)
 		               count == 1 ? " rejects" : "s reject", topic_min_in_sync(&w->extra));
 }
 
+static int64_t count_receivers(struct svc_task *t)
+{
+	const struct fsm_members *members;
+	int64_t count = 0;
+	struct err e;
+
+	if (fsm_reader_members(&t->svc->reader, &members, &e) != 0)
+		return 0;
+	for (size_t i = 0; i < members->count; i++)
+		count += fsm_members_replica_receiver(members, members->rows[i].id) == 0;
+	return count;
+}
+
+static void warn_if_too_few_members(struct svc_task *t)
+{
+	const struct svc_topic_write *w = t->data;
+	const int64_t receivers = count_receivers(t);
+
+	if (receivers < w->extra.replicas)
+		svc_write_warn(t, "too_few_members", (uint64_t)w->plan.topic.partitions,
+		               "%" PRId64 " replicas need as many members, but only %" PRId64 " can take a replica now",
+		               w->extra.replicas, receivers);
+}
+
 void svc_replication_warn_new(struct svc_task *t)
 {
 	const struct svc_topic_write *w = t->data;
-	const struct fsm_members *members;
-	int64_t receivers = 0;
 	uint64_t count = 0;
-	struct err e;
 
 	if (w->extra.min_in_sync == 0)
 		return;
-	if (t->rq.dry_run && fsm_reader_members(&t->svc->reader, &members, &e) == 0) {
-		for (size_t i = 0; i < members->count; i++)
-			receivers += fsm_members_replica_receiver(members, members->rows[i].id) == 0;
-	}
+	const int64_t receivers = t->rq.dry_run ? count_receivers(t) : 0;
+
 	for (size_t i = 0; i < w->want_count; i++)
 		count += (t->rq.dry_run ? receivers : (int64_t)w->wants[i].owners.count) < w->extra.min_in_sync;
 	warn_below_minimum(t, count + w->below_minimum);
@@ -247,8 +266,10 @@ enum svc_verdict svc_replication_plan_alter(struct svc_task *t, struct store_txn
 	RETURN_UNLESS_OK(check_durability(t, &b->min_in_sync, a));
 	if (w->extra.min_in_sync > old->min_in_sync)
 		*rc = plan_raise(t, txn, old);
-	if (*rc == 0 && w->extra.replicas > old->replicas && w->extra.replicas > 1)
+	if (*rc == 0 && w->extra.replicas > old->replicas && w->extra.replicas > 1) {
+		warn_if_too_few_members(t);
 		*rc = svc_warn_if_replicas_do_not_fit(t, txn);
+	}
 	return *rc == 0 ? SVC_VERDICT_OK : SVC_VERDICT_FAILED;
 }
 

@@ -283,7 +283,11 @@ local function undelete(c, call)
   end
   c:call("POST", "/v1/recovery/hold", { all_deletions = true })
   say(call, "the recovery hold is active, so brokers delete nothing; waiting for their reports")
-  local entries = read_entries(call)
+  local entries, failure = client.try(read_entries, call)
+  if failure then
+    failure.message = ("%s; %s"):format(failure.message, HOLD_STAYS)
+    error(failure, 0)
+  end
   local plan = plan_undelete(c, call, await_reports(c, call, name), entries)
   if plan.steps and not plan.is_back then
     adopt_with_file(c, call, plan.body, plan.steps)

@@ -129,7 +129,8 @@ describe("a deleted topic", function()
 		sh:ok("veena --yes topics delete orders", "veena topics undelete orders")
 		assert.equal(0, node:get("/v1/recovery", 200).json.deletable_count, "the hold of a load keeps no deleted topic")
 
-		sh:exits(1, "veena topics undelete orders --from missing.backup", "missing.backup")
+		assert.matches("the hold stays active",
+			sh:exits(1, "veena topics undelete orders --from missing.backup", "missing.backup"))
 		eventually(15000, "the hold lists every log", function()
 			local status = node:get("/v1/recovery", 200).json
 			return status.deletable_count == 6 and #status.waiting_for == 0

@@ -128,6 +128,9 @@ local function read_option(args, i, list, values)
   local value, expected = convert(option, text)
   if value == nil then
     return nil, ("invalid value for --%s: %q; expected %s"):format(name, text, expected)
+  elseif option.is_single and values[name] and values[name] ~= value then
+    -- A user who repeats such an option means both values, so a check of the last one alone would mislead.
+    return nil, ("--%s takes one value, but got %q and %q"):format(name, values[name], value)
   elseif option.kind == "list" then
     values[name] = values[name] or {}
     table.insert(values[name], value)

@@ -257,7 +257,7 @@ return {
   name = "members maintenance",
   args = { "[ACTION]", "[ID...]" },
   options = {
-    { name = "rack", kind = "text", help = "Select the members of this site" },
+    { name = "rack", kind = "text", is_single = true, help = "Select the members of this site" },
     { name = "tag", kind = "list", help = "Select members by tags, K=V,K=V; all must match" },
     { name = "reason", kind = "text", help = "Why; only the same user and reason can renew the grant" },
     { name = "for-s", kind = "integer", help = "Time until the grant expires, such as 30m; default 1h" },

@@ -8,6 +8,7 @@ local help = require "veena.help"
 local output = require "veena.output"
 local records = require "veena.repl.records"
 local term = require "veena.term"
+local terminal = require "veena.terminal"
 local values = require "veena.repl.values"
 local verbs = require "veena.verbs"
 
@@ -48,6 +49,16 @@ local function function_name(verb)
   return (verb.name:gsub(" ", "."):gsub("-", "_"))
 end
 
+-- A script can inspect the report of a check that has failed. It must stop if there is no report, or if it has demanded
+-- a pass, because its next statement may restart a server or push a policy.
+---@param call table
+---@param status integer? the command's exit status
+---@return boolean
+local function must_stop(call, status)
+  local has_failed = status == EXIT.FAILED or status == EXIT.UNREACHABLE
+  return has_failed and (not call.value or call.options.wait == true or call.options.strict == true)
+end
+
 local function verb_function(session, verb)
   return setmetatable({
     verb = verb, shown = function_name(verb), about = verb.about,
@@ -57,7 +68,13 @@ local function verb_function(session, verb)
       end
       local call = arguments.read(verb, session.global, ...)
       call.switch_context = session.switch_context
-      command.call(verb, session.client, call)
+      local status = command.call(verb, session.client, call)
+      if must_stop(call, status) then
+        if call.tell then
+          terminal.guard(call.tell)
+        end
+        client.fail(status, verb.name .. ": the check did not pass")
+      end
       if call.value then
         records.mark_assignments(call.value)
         values.set_printer(call.value, call.tell)

@@ -36,6 +36,41 @@ describe("load", function()
 	end)
 end)
 
+describe("topics alter", function()
+	harness.case("warns of more replicas than brokers", ALONE, function(c)
+		local _, sh = begin(c, 3)
+		local warning = "warning: 4 replicas need as many members, but only 3 can take a replica now"
+		sh:ok("veena topics create t --replicas 2")
+		assert.equal("altering topic t would succeed\n", sh:ok("veena topics alter t --replicas 3 --dry-run"))
+		sh:ok("veena topics alter t --replicas 4 --dry-run", warning)
+		sh:ok("veena topics alter t --replicas 4", warning)
+	end)
+end)
+
+describe("a check", function()
+	harness.case("refuses two targets, instead of approving the last one", ALONE, function(c)
+		local _, sh = begin(c, 2)
+		sh:ok("veena health --without b1 --without b1", "can be stopped now")
+		sh:exits(2, "veena health --without b1 --without b2", '--without takes one value, but got "b1" and "b2"')
+		sh:exits(2, "veena members maintenance start --rack a --rack b --dry-run", "--rack takes one value")
+		sh:exits(2, "veena policy try rebalance --dead b1 --dead b2", "--dead takes one value")
+		sh:exits(2, "veena policy try rebalance --draining b1 --draining b2", "--draining takes one value")
+	end)
+
+	harness.case("that fails stops a Lua script, unless the script has only asked for a report", ALONE, function(c)
+		local _, sh = begin(c, 2)
+		sh:write("good_spec.lua", 'it("passes", function() assert.equal(1, 1) end)')
+		sh:write("bad_spec.lua", 'it("fails", function() assert.equal(1, 2) end)')
+		local script = "veena --timeout 2 -e '%s; print(\"continued\")'"
+		for call, report in pairs{ ['health{ without = "n1", wait = true }'] = "must not be stopped now",
+			['policy.test("bad_spec.lua")'] = "1 failure" } do
+			assert.not_matches("continued", sh:exits(1, script:format(call), report))
+		end
+		sh:ok("veena -e 'health{ without = \"b1\", wait = true }; policy.test(\"good_spec.lua\")'", "1 success")
+		assert.equal("false\n", sh:ok("veena -e 'print(health{ without = \"n1\" }.without.safe)'"))
+	end)
+end)
+
 describe("users grant", function()
 	harness.case("drops no grant with --add, and otherwise names what it replaced", ALONE, function(c)
 		local sh = sign_in(c)

@@ -71,6 +71,17 @@ local function find_postponed_goals(report, minimal, add)
   end
 end
 
+-- Kafka may not list a dead broker, so its rack is unknown. Assume that it is one of the `most` that remain.
+local function count_former_racks(plan, ids, most)
+  local known = {}
+  for _, id in ipairs(ids) do
+    if plan.rack_of[id] then
+      table.insert(known, id)
+    end
+  end
+  return math.max(plan:count_racks(known), math.min(plan:count_racks(ids), most))
+end
+
 -- A loss counts even if no plan could avoid it, because the failure of one rack then takes more of the replicas.
 local function find_lost_racks(report, plan, repairs_racks, add)
   local usable = {}
@@ -82,7 +93,7 @@ local function find_lost_racks(report, plan, repairs_racks, add)
   local most = plan:count_racks(usable)
   local found = select_changes(plan, function(change)
     local ids = change.replicas
-    return plan:count_racks(ids) < math.min(#ids, plan:count_racks(change.partition.replicas))
+    return plan:count_racks(ids) < math.min(#ids, count_former_racks(plan, change.partition.replicas, most))
   end)
   if not found[1] then
     return

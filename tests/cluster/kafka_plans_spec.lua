@@ -191,6 +191,13 @@ describe("a plan for Kafka", function()
 		plan(sh, "--drain rack=c --minimal --strict")
 	end)
 
+	case("loses no rack by replacing an unlisted dead broker in a cluster with few racks", function(sh)
+		for _, brokers in ipairs { "1 a\n2 b\n3 a\n5 b", "1 a\n2 a\n3 a\n5 a", "1\n2\n3\n5" } do
+			save(sh, rows_of("1,2,4/1,2", "3,2,4/3,2"), brokers)
+			assert.equal(2, #plan(sh, "--drain 4 --minimal --strict").moves)
+		end
+	end)
+
 	case("is incomplete if a broker that is down prevents a fill or a goal", function(sh)
 		save(sh, rows_of("2,1,3/2,3", "2,3,1/2,3", "2,1,3/2,3"), "2 a\n3 b\n4 a")
 		assert.matches("incomplete: broker 4 stays empty", select(2, plan(sh, "--fill 4 --strict", 1)))

@@ -2,7 +2,7 @@
 --
 --   name, args ("[X]" is optional), about, example, run(client, call)
 --   options      { name, short, kind = text|integer|duration|boolean|flag|list, help }. An integer whose name has a
---                unit, such as retention-ms, also accepts 7d or 4GiB.
+--                unit, such as retention-ms, also accepts 7d or 4GiB. An option with is_single refuses a second value.
 --   names        "one" or "many": the result supports -o name. The default for `get` and `list`.
 --   json_lines   --json prints one document per line, which -o json joins into an array
 --   streams      the output has no end, so -o json cannot collect it

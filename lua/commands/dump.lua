@@ -178,7 +178,8 @@ dump.apply_topic = apply
 dump.load = {
   name = "load",
   args = { "FILE" },
-  options = { ALL, changes.DRY_RUN, { name = "topic", kind = "text", help = "Load only this topic and its schemas" },
+  options = { ALL, changes.DRY_RUN,
+    { name = "topic", kind = "text", is_single = true, help = "Load only this topic and its schemas" },
     { name = "allow-grown", kind = "flag", help = "Accept a topic that has more partitions than the file gives it" },
     { name = "exit-code", kind = "flag", help = "Do a dry run, and exit with 5 if it finds changes" } },
   about = "Create and alter topics and settings to match a dump; deletes no topic",

@@ -55,7 +55,7 @@ end
 ---@param status integer? the command's exit status
 ---@return boolean
 local function must_stop(call, status)
-  local has_failed = status == EXIT.FAILED or status == EXIT.UNREACHABLE
+  local has_failed = status == EXIT.FAILED or status == EXIT.UNREACHABLE or status == EXIT.DRIFT
   return has_failed and (not call.value or call.options.wait == true or call.options.strict == true)
 end
 

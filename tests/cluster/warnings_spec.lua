@@ -55,6 +55,16 @@ describe("a check", function()
 		sh:exits(2, "veena members maintenance start --rack a --rack b --dry-run", "--rack takes one value")
 		sh:exits(2, "veena policy try rebalance --dead b1 --dead b2", "--dead takes one value")
 		sh:exits(2, "veena policy try rebalance --draining b1 --draining b2", "--draining takes one value")
+		sh:exits(2, "veena load dump --exit-code --topic a --topic b", "--topic takes one value")
+	end)
+
+	harness.case("for drift stops a Lua script that has asked for the exit code", ALONE, function(c)
+		local _, sh = begin(c, 2)
+		sh:write("dump", '{"kind":"topic","name":"t","partitions":4}\n')
+		local script = [[veena -e 'load("dump", { exit_code = true }); print("continued")']]
+		assert.not_matches("continued", sh:exits(5, script, "would create"))
+		sh:ok([[veena -e 'print("passed: " .. tostring(pcall(load, "dump", { exit_code = true })))']], "passed: false")
+		sh:ok("veena load dump && " .. script, "continued")
 	end)
 
 	harness.case("that fails stops a Lua script, unless the script has only asked for a report", ALONE, function(c)

@@ -95,12 +95,13 @@ static int64_t count_receivers(struct svc_task *t)
 	return count;
 }
 
+/* A pending min_in_sync already reports that replicas are lacking, and released clients expect no second warning. */
 static void warn_if_too_few_members(struct svc_task *t)
 {
 	const struct svc_topic_write *w = t->data;
 	const int64_t receivers = count_receivers(t);
 
-	if (receivers < w->extra.replicas)
+	if (receivers < w->extra.replicas && !w->extra.min_in_sync_wanted)
 		svc_write_warn(t, "too_few_members", (uint64_t)w->plan.topic.partitions,
 		               "%" PRId64 " replicas need as many members, but only %" PRId64 " can take a replica now",
 		               w->extra.replicas, receivers);

@@ -256,6 +256,12 @@ local function check_deleted(w, p)
   return true
 end
 
+-- veena confirms no deletion of an old log while the partition has lost records, so its broker is right to keep it.
+local function has_lost_records(w, p)
+  local explained = not p.deleted and w.servers:try("GET", (p.path:gsub("^/v1", "/v1/why")))
+  return explained and explained.partitions[1].records_lost_on ~= nil
+end
+
 -- Ends a scenario: heals every fault, waits for service to resume, and checks every partition. The logs are checked
 -- after the deletions, which must not have taken any that is needed.
 ---@param w conformance.World
@@ -270,8 +276,10 @@ function traffic.verify(w)
     w:wait_healthy(p)
   end
   for _, p in ipairs(w.adapter.stores and w.partitions or {}) do
-    w:wait(("the unassigned data of %s was not deleted"):format(p.name), function() return check_deleted(w, p) end,
-      "delete")
+    w:wait(("the unassigned data of %s was not deleted"):format(p.name), function()
+      local is_deleted, problem = check_deleted(w, p)
+      return is_deleted or has_lost_records(w, p), problem
+    end, "delete")
   end
   w.writing = false
   w:wait("the adapter's `append` did not return", function() return w.in_flight == 0 end)

@@ -20,6 +20,8 @@ end
 -- Returns a function that sends more reports, and returns whether the rebalance would then move a shard.
 local function start(c)
 	local node, fleet, sh = begin(c, 24)
+	-- The workers send no heartbeats while they report, so their leases must outlast the test on a busy machine.
+	node:patch("/v1/settings", { failover_after_s = 3600, dead_after_s = 3600 }, 200)
 	for _ = 1, 3 do fleet:add{ "jobs" } end
 	fleet:settle(24)
 	node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)

@@ -256,10 +256,28 @@ local function check_deleted(w, p)
   return true
 end
 
--- veena confirms no deletion of an old log while the partition has lost records, so its broker is right to keep it.
-local function has_lost_records(w, p)
+local function stop_and_check_logs(w, partitions)
+  w.writing = false
+  w:wait("the adapter's `append` did not return", function() return w.in_flight == 0 end)
+  for _, p in ipairs(partitions) do
+    w:wait(("the replicas of %s did not agree"):format(p.name), function() return check_logs(w, p) end)
+  end
+  w:sleep(0) -- Raises what the checks in the background have found meanwhile.
+end
+
+-- Once a broker has reported lost records, veena lets no old log of the partition be deleted or overwritten. Call this
+-- while such a step is delayed, so that the scenario fails with the loss, and does not blame that step.
+---@param w conformance.World
+---@param p conformance.Partition
+---@return string? cause of the delay, if the report was wrong
+function traffic.check_reported_loss(w, p)
   local explained = not p.deleted and w.servers:try("GET", (p.path:gsub("^/v1", "/v1/why")))
-  return explained and explained.partitions[1].records_lost_on ~= nil
+  local id = explained and explained.partitions[1].records_lost_on
+  if id and not p.accepts_loss then
+    w:heal()
+    stop_and_check_logs(w, { p })
+    return ("%s reported lost records of %s, but every acknowledged value is present"):format(id, p.name)
+  end
 end
 
 -- Ends a scenario: heals every fault, waits for service to resume, and checks every partition. The logs are checked
@@ -278,15 +296,13 @@ function traffic.verify(w)
   for _, p in ipairs(w.adapter.stores and w.partitions or {}) do
     w:wait(("the unassigned data of %s was not deleted"):format(p.name), function()
       local is_deleted, problem = check_deleted(w, p)
-      return is_deleted or has_lost_records(w, p), problem
+      if not is_deleted then
+        problem = traffic.check_reported_loss(w, p) or problem
+      end
+      return is_deleted, problem
     end, "delete")
   end
-  w.writing = false
-  w:wait("the adapter's `append` did not return", function() return w.in_flight == 0 end)
-  for _, p in ipairs(live) do
-    w:wait(("the replicas of %s did not agree"):format(p.name), function() return check_logs(w, p) end)
-  end
-  w:sleep(0) -- Raises what the checks in the background have found meanwhile.
+  stop_and_check_logs(w, live)
 end
 
 return traffic

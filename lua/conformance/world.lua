@@ -368,15 +368,13 @@ end
 ---@param b conformance.Broker
 function World:move(p, b)
   self:note("move %s to %s", p.name, b.id)
-  local path, body = p.path .. "/move", { topic_id = p.topic_id, target = b.id }
-  local result, _, code = self.servers:try("POST", path, body)
-  if code == "data_loss" then
-    -- veena protects the target's old log, because an earlier move has lost records. The final check names them.
-    traffic.verify(self)
-  end
-  if not result then
-    self.servers:call("POST", path, body, "move_in_flight")
-  end
+  self:wait("veena did not accept a request", function()
+    local result, problem, code = self.servers:try("POST", p.path .. "/move", { topic_id = p.topic_id, target = b.id })
+    if code == "data_loss" then
+      problem = traffic.check_reported_loss(self, p) or problem
+    end
+    return result or code == "move_in_flight", problem
+  end)
 end
 
 -- A broker that the partition is not assigned to.

@@ -44,6 +44,8 @@ describe("topics alter", function()
 		assert.equal("altering topic t would succeed\n", sh:ok("veena topics alter t --replicas 3 --dry-run"))
 		sh:ok("veena topics alter t --replicas 4 --dry-run", warning)
 		sh:ok("veena topics alter t --replicas 4", warning)
+		sh:ok("veena topics alter t --min-in-sync 4", "min_in_sync stays 1")
+		sh:ok("veena topics alter t --replicas 5", "5 replicas need as many members")
 	end)
 end)
 

@@ -95,13 +95,12 @@ static int64_t count_receivers(struct svc_task *t)
 	return count;
 }
 
-/* A pending min_in_sync already reports that replicas are lacking, and released clients expect no second warning. */
 static void warn_if_too_few_members(struct svc_task *t)
 {
 	const struct svc_topic_write *w = t->data;
 	const int64_t receivers = count_receivers(t);
 
-	if (receivers < w->extra.replicas && !w->extra.min_in_sync_wanted)
+	if (receivers < w->extra.replicas)
 		svc_write_warn(t, "too_few_members", (uint64_t)w->plan.topic.partitions,
 		               "%" PRId64 " replicas need as many members, but only %" PRId64 " can take a replica now",
 		               w->extra.replicas, receivers);
@@ -268,7 +267,9 @@ enum svc_verdict svc_replication_plan_alter(struct svc_task *t, struct store_txn
 	if (w->extra.min_in_sync > old->min_in_sync)
 		*rc = plan_raise(t, txn, old);
 	if (*rc == 0 && w->extra.replicas > old->replicas && w->extra.replicas > 1) {
-		warn_if_too_few_members(t);
+		/* The warning `min_in_sync_pending` already says that replicas are lacking. */
+		if (!(b->min_in_sync.set && w->extra.min_in_sync_wanted))
+			warn_if_too_few_members(t);
 		*rc = svc_warn_if_replicas_do_not_fit(t, txn);
 	}
 	return *rc == 0 ? SVC_VERDICT_OK : SVC_VERDICT_FAILED;

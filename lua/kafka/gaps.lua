@@ -71,15 +71,15 @@ local function find_postponed_goals(report, minimal, add)
   end
 end
 
--- Kafka may not list a dead broker, so its rack is unknown. Assume that it is one of the `most` that remain.
-local function count_former_racks(plan, ids, most)
+-- Kafka may not list a dead broker, so its rack is unknown. Assume that it was in one of the remaining racks.
+local function count_former_racks(plan, ids, remaining_racks)
   local known = {}
   for _, id in ipairs(ids) do
     if plan.rack_of[id] then
       table.insert(known, id)
     end
   end
-  return math.max(plan:count_racks(known), math.min(plan:count_racks(ids), most))
+  return math.max(plan:count_racks(known), math.min(plan:count_racks(ids), remaining_racks))
 end
 
 -- A loss counts even if no plan could avoid it, because the failure of one rack then takes more of the replicas.

@@ -14,7 +14,7 @@ local WORKERS = {
 }
 
 -- Edits of the Python worker: the fault, its scenario, the expected message, the file, the text and its replacement.
-local SESSION, SHARDS, CLIENT = "python/veena/worker.py", "python/veena/shards.py", "python/veena/client.py"
+local SESSION, SHARDS, SERVERS = "python/veena/worker.py", "python/veena/shards.py", "python/veena/servers.py"
 local EXAMPLE = "python/example.py"
 local FAULTS = {
 	{ "releases before the work has stopped", "handover", "after it had released it",
@@ -24,7 +24,7 @@ local FAULTS = {
 	{ "counts the lease from the response", "late-response", "had two owners|after its lease",
 		SESSION, "sent + 0.75", "now() + 0.85" },
 	{ "stays with a dead server", "failover", "did not hand|not every shard",
-		CLIENT, "(server + 1) % len(self.urls)", "0" },
+		SERVERS, "self._learned_url or self.urls[self._at % len(self.urls)]", "self.urls[0]" },
 	{ "sends heartbeats without a response", "deaf", "gets no response",
 		SESSION, "if session.is_unanswered:", "if False:" },
 	{ "releases only once", "lost-release", "did not hand jobs/0 over", SESSION, "sent = now()",
@@ -35,7 +35,8 @@ local FAULTS = {
 	{ "keeps a shard that is no longer listed", "delete", "after its lease",
 		SHARDS, "listed.get(name)", "listed.get(name, slot.grant)" },
 	{ "never registers again", "forgotten", "not every shard", SESSION, "error.status == 404:  # rule 7", "False:" },
-	{ "exits without leaving", "leave", "without leaving", SESSION, "*_: self.stop()", '*_: __import__("os")._exit(0)' },
+	{ "exits without leaving", "leave", "without leaving",
+		SESSION, "call_on_signals(self.stop)", 'call_on_signals(lambda: __import__("os")._exit(0))' },
 	{ "invents its token", "kill", "logged no work with token", EXAMPLE, "*shard))", "*shard[:2], 1))" },
 }
 
@@ -73,6 +74,12 @@ describe("the conformance tester for workers", function()
 			end
 		end)
 	end
+
+	it("has only faults that fit the source, including those that the short form omits", function()
+		for _, fault in ipairs(FAULTS) do
+			assert(harness.read("contrib/" .. fault[4]):find(fault[5], 1, true), fault[1])
+		end
+	end)
 
 	for i = 1, harness.scaled(1, #FAULTS) do
 		local name, scenario, messages, file, text, replacement = table.unpack(FAULTS[i])

@@ -88,15 +88,16 @@ local function probe(plan, measure, donors, receivers)
   end
 end
 
--- Ties by id would form fixed groups of members, which fail over only to each other.
-local function shuffle(m)
-  local hash = (m.index + (m.replicas << 16)) * 0x9e3779b97f4a7c15
-  return m.replicas == 0 and m.index or (hash ~ hash >> 29) * 0xbf58476d1ce4e5b9 >> 40
+-- Ties by id would form fixed groups of members, which fail over only to each other. The rank is the position in the
+-- pool, so the plan is the same before and after a drained member is removed.
+local function shuffle(m, rank)
+  local hash = (rank + (m.replicas << 16)) * 0x9e3779b97f4a7c15
+  return m.replicas == 0 and rank or (hash ~ hash >> 29) * 0xbf58476d1ce4e5b9 >> 40
 end
 
 -- Returns true if nothing can move in any slice.
 local function move_in_slice(plan, pool, measure)
-  local field, scale, step, bonus = measure.field, measure.scale, measure.value and 0 or 1, {}
+  local field, scale, step, bonus, rank = measure.field, measure.scale, measure.value and 0 or 1, {}, {}
   local function emptier(a, b)
     local x, y = (a[field] + step) / a[scale], (b[field] + step) / b[scale]
     return x < y or x == y and a.index < b.index
@@ -106,10 +107,11 @@ local function move_in_slice(plan, pool, measure)
     if x ~= y or not measure.replicated then
       return x > y or x == y and a.index < b.index
     end
-    return shuffle(a) < shuffle(b)
+    return shuffle(a, rank[a]) < shuffle(b, rank[b])
   end
   local donors, receivers, settled_sites, is_even, planned = {}, {}, {}, true, #plan.intents
-  for _, m in ipairs(pool) do
+  for i, m in ipairs(pool) do
+    rank[m] = i
     if not m.unreported then
       local receives = (m.responsive or measure.replicated == false) and not (plan.fills and not plan.fills[m.id])
       donors[#donors + 1], receivers[#receivers + 1] = m, receives and m or nil

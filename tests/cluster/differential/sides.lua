@@ -148,17 +148,33 @@ local function run(self, step)
 	with_plant(self, step)
 end
 
+-- Ideal brokers finish their copies before the next plan. The scripted ones are slower, so the server also plans while
+-- copies are in flight. This gives a timeline the same order.
+local function plan_before_copies_end(timeline)
+	local turn = timeline.run.turn
+	function timeline.run:turn(options)
+		local first = turn(self, options)
+		local last = first
+		while options and options.plans and last.has_changed do last = turn(self, options) end
+		return first
+	end
+end
+
 -- Starts a timeline from a description, or starts it again.
 function Kit:start(description)
 	self.earlier_verdicts, self.steps = self.timeline and self:state().verdicts or {}, {}
+	self.has_slow_copies = false
 	run(self, function()
 		description.index = (description.index or 0) + 1
 		self.timeline = veena.timeline(self.policies, veena.cluster(description))
+		if self.has_slow_copies then plan_before_copies_end(self.timeline) end
 	end)
 end
 
--- The planner breaks ties by the log index and the clock. This repeats all steps since the start from another index.
+-- The planner breaks ties by the log index and the clock. This repeats all steps since the start from another index,
+-- and with the other order of plans and copies.
 function Kit:break_ties_again()
+	self.has_slow_copies = not self.has_slow_copies
 	for _, step in ipairs(self.steps) do with_plant(self, step) end
 end
 

@@ -217,9 +217,9 @@ static void test_builtin_policy_elects_a_full_entry_in_one_run(void **state)
 static void test_custom_policy_keeps_its_memory_per_election(void **state)
 {
 	(void)state;
-	push("failover", "local kept = {}\n"
+	push("failover", "local kept, block = {}, string.rep('-', 50000)\n"
 	                 "return { elect = function()\n"
-	                 "  kept[#kept + 1] = { string.rep('x', 50000), string.rep('y', 50000) }\n"
+	                 "  kept[#kept + 1] = { block .. 'x', block .. 'y' }\n"
 	                 "  return 'b2'\n"
 	                 "end }");
 	assert_int_equal(fail_over_in_large_fleet(), 4);

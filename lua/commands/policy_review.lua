@@ -11,6 +11,7 @@ local faults = require "veena.spec.faults"
 local findings = require "veena.policy.findings"
 local progress = require "veena.progress"
 local simulate = require "veena.commands.simulate"
+local simulate_report = require "veena.commands.simulate_report"
 local spec = require "veena.spec"
 local stored = require "veena.policy.stored"
 local term = require "veena.term"
@@ -206,7 +207,7 @@ function review.require_sound(c, call, change)
   end
   if can_move_replicas(change) then
     local report = simulate.run_policies(policies, cluster, {}, groups)
-    simulate.show_moves(report, call.options.all)
+    simulate_report.show_moves(report, call.options.all)
     found:warn(advice.after_simulation(policies, report))
   else
     print(("the %s policy moves no replica and changes no leader"):format((next(change.candidates))))
@@ -267,7 +268,7 @@ end
 local function show_effect(call, change, cluster, policies, groups, found, limit_s)
   local report, final = simulate.run_policies(policies, cluster, { deadline_ms = deadline_ms(limit_s) }, groups)
   if has_effect(report) then
-    show_on_stderr(call, found, simulate.show_moves, report, false, true)
+    show_on_stderr(call, found, simulate_report.show_moves, report, false, true)
   end
   found:warn(advice.after_simulation(policies, report))
   if report.converged and report.after.violations[1] then

@@ -4,16 +4,15 @@ local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local files = require "veena.files"
 local folder = require "veena.policy.folder"
-local format_bytes = require "veena.format_bytes"
 local json = require "veena.json"
 local kafka = require "veena.commands.simulate_kafka"
 local layout_files = require "veena.layout_files"
 local live_state = require "veena.live_state"
 local output = require "veena.output"
 local progress = require "veena.progress"
+local simulate_report = require "veena.commands.simulate_report"
 local spec = require "veena.spec"
 local term = require "veena.term"
-local verdicts = require "veena.commands.verdicts"
 
 local advice = require "veena.spec.advice"
 local overrides = require "veena.spec.overrides"
@@ -25,8 +24,6 @@ local BOUNDS = { add = { 0, 1000 }, passes = { 1, 1000000 }, wait = { 0, 1000000
   ["for"] = { 0, 31536000 }, downtime = { 0, 86400 } }
 local LARGE = 2000 -- partitions; above this, max_moves is raised to save passes
 local SET_ASIDE_FORMAT = 5
-local BALANCE_GOALS = { load = true, replicas = true, topics = true, leader_load = true, leaders = true }
-local BAR_WIDTH, MEMBERS_SHOWN, ITEMS_SHOWN = 16, 24, 10
 
 -- ---- arguments ----
 
@@ -162,7 +159,7 @@ local function read_brokers(o)
   return (o.realistic or o.brokers or o.mute or o["for"]) and options or nil
 end
 
--- ---- output ----
+-- ---- the command ----
 
 -- Warnings go to standard error, so that they do not corrupt the output of --json.
 local function warn(warnings)
@@ -171,226 +168,6 @@ local function warn(warnings)
     io.stderr:write("warning: ", output.clean(text), "\n")
   end
 end
-
-local function percent(fraction)
-  return ("%.0f%%"):format(100 * fraction)
-end
-
-local CHARTS = { { "replicas", tostring }, { "leaders", tostring }, { "bytes", format_bytes }, { "disk", percent } }
-
----Of a large fleet, the chart shows the members that gain most and lose most.
-local function show_chart(report, field, format, all)
-  local before, rows, peak = {}, {}, 0
-  for _, m in ipairs(report.before.members) do
-    before[m.id] = m[field]
-  end
-  for _, m in ipairs(report.after.members) do
-    local from, to = before[m.id] or 0, m[field]
-    if to and (m.state ~= "cordoned" or from + to > 0) then
-      rows[#rows + 1], peak = { member = m, from = from, to = to }, math.max(peak, from, to)
-    end
-  end
-  if peak == 0 then
-    return
-  end
-  local hidden, lines = all and 0 or math.max(#rows - MEMBERS_SHOWN, 0), {}
-  if hidden > 0 then
-    table.sort(rows, function(x, y)
-      local difference = (x.to - x.from) - (y.to - y.from)
-      return difference > 0 or difference == 0 and x.member.id < y.member.id
-    end)
-  end
-  local function bar(value)
-    local filled = math.ceil(BAR_WIDTH * value / (field == "disk" and math.max(peak, 1) or peak))
-    return ("#"):rep(filled) .. ("."):rep(BAR_WIDTH - filled) .. " " .. format(value)
-  end
-  for i, row in ipairs(rows) do
-    if i <= MEMBERS_SHOWN // 2 or i > MEMBERS_SHOWN // 2 + hidden then
-      lines[#lines + 1] = { row.member.id, row.member.site or "-", row.member.state, bar(row.from), bar(row.to) }
-    end
-  end
-  output.table({ "MEMBER", "SITE", "STATE", field:upper() .. " BEFORE", "AFTER" }, lines, { 2 })
-  print(hidden > 0 and ("and %d more members; --all shows them\n"):format(hidden) or "")
-end
-
-local function show_list(titles, items, all, row_of)
-  local rows = {}
-  for i = 1, all and #items or math.min(#items, ITEMS_SHOWN) do
-    rows[i] = row_of(items[i])
-  end
-  if #rows > 0 then
-    output.table(titles, rows)
-    print(#items > #rows and ("and %d more; --all shows them\n"):format(#items - #rows) or "")
-  end
-end
-
--- Calls add(name, format, ...) for each rule that is broken before or after.
-local function add_violations(r, add)
-  local goals, counts = {}, {}
-  for _, side in ipairs{ "after", "before" } do
-    for _, v in ipairs(r[side].violations) do
-      goals[#goals + 1] = not counts[v.goal] and v.goal or nil
-      counts[v.goal] = counts[v.goal] or { before = 0, after = 0, example = side == "after" and v.example }
-      counts[v.goal][side] = v.partitions
-    end
-  end
-  for _, goal in ipairs(goals) do
-    local n = counts[goal]
-    add("violations", "%s: %d -> %d partitions%s", goal, n.before, n.after,
-      n.example and ", such as " .. n.example or "")
-  end
-  if not goals[1] then
-    add("violations", "none")
-  end
-end
-
----A rule that keeps the members uneven works as intended, but the policy calls that "blocked", as it does a drain that
----cannot finish. Rewords the reason if only balance is blocked, and only by goals or parameters.
----@param r table the report of the brokers, or of a group of workers
----@return string
-local function reword_reason(r)
-  local notes = r.converged and r.reason:match("^blocked: (.+)")
-  if not notes then
-    return r.reason
-  end
-  local limits = {}
-  for note in notes:gmatch("[^; ][^;]*") do
-    local gap, goal, obstacle = note:match("^(.*) %(goal ([^:,]+)[^,]*, blocked by (%S+)%)$")
-    if not BALANCE_GOALS[goal] then
-      return r.reason
-    end
-    table.insert(limits, ("as %s allows (%s)"):format(obstacle, gap))
-  end
-  return "as even " .. table.concat(limits, ", and ")
-end
-
-local function show_summary(r, is_for_person)
-  local facts = {}
-  local function add(name, format, ...)
-    facts[#facts + 1] = { name, format:format(...) }
-  end
-  add("moves", "%d", #r.moves)
-  if r.unsized_moves > 0 then
-    add("bytes to copy", "%s; moves without a reported size: %d",
-      r.bytes > 0 and "at least " .. format_bytes(r.bytes) or "unknown", r.unsized_moves)
-  else
-    add("bytes to copy", "%s", format_bytes(r.bytes))
-  end
-  add("leader changes", "%d", r.leader_changes)
-  if r.overfills then
-    local fullest = {}
-    for _, m in ipairs(r.after.members) do
-      fullest = (m.peak_disk or 0) > (fullest.peak_disk or 0) and m or fullest
-    end
-    add("last change", "after %d:%02d hours", r.busy_s // 3600, r.busy_s % 3600 // 60)
-    add("aborted moves", "%d", r.aborts)
-    if fullest.id then
-      add("fullest disk", "%s, at %s; moves past the limit: %d", fullest.id, percent(fullest.peak_disk), #r.overfills)
-    end
-  end
-  if r.removed_replicas > 0 then
-    add("replicas removed", "%d", r.removed_replicas)
-  end
-  for _, field in ipairs{ "offline", "under_replicated", "below_min_in_sync", "site_violations", "unplaced",
-    "moving" } do
-    local during = r.during and r.during[field] or 0
-    local is_always_shown = field == "offline" or field == "below_min_in_sync" and r.after.below_min_in_sync_partitions
-    if is_always_shown or r.before[field] + during + r.after[field] > 0 then
-      add(field:gsub("_", " "), "%d -> %s%d of %d partitions", r.before[field],
-        r.during and during .. " while down -> " or "", r.after[field], r.after.partitions)
-    end
-  end
-  add_violations(r, add)
-  for _, field in ipairs{ "replicas", "leaders" } do
-    local before, after = r.before[field], r.after[field]
-    add(field .. " per member", "%d..%d -> %d..%d", before.min, before.max, after.min, after.max)
-  end
-  for _, m in ipairs(r.after.members) do
-    if m.state == "draining" and m.replicas > 0 then
-      add("not drained", "%s keeps %d replicas", m.id, m.replicas)
-    end
-  end
-  if next(r.refused) then
-    add("refused intents", "%s", json.encode(r.refused))
-  end
-  if r.quorum then
-    add("result", "%s in pass %d with max_moves %d: %s", r.converged and "converged" or "NOT converged", r.passes,
-      r.max_moves, is_for_person and reword_reason(r) or r.reason)
-  else
-    add("result", "the servers would lose their quorum, so no partition would fail over or move")
-  end
-  output.facts(facts)
-end
-
-local function show_workers(r, all, is_for_person)
-  local facts = {}
-  local function add(name, format, ...)
-    table.insert(facts, { name, format:format(...) })
-  end
-  print(("workers of %s:"):format(table.concat(r.topics, ", ")))
-  show_list({ "MOVE", "FROM", "TO", "REASON" }, r.moves, all, function(m)
-    return { m.topic .. "/" .. m.partition, m.from or "-", m.to, m.reason }
-  end)
-  add("moves", "%d", #r.moves)
-  add("unplaced", "%d -> %d of %d shards", r.before.unplaced, r.after.unplaced, r.after.partitions)
-  if r.during and r.during.offline > 0 then
-    add("no successor", "%d shards, while their workers are down", r.during.offline)
-  end
-  add_violations(r, add)
-  add("shards per worker", "%d..%d -> %d..%d", r.before.replicas.min, r.before.replicas.max, r.after.replicas.min,
-    r.after.replicas.max)
-  for _, m in ipairs(r.after.members) do
-    if m.state == "draining" and m.replicas > 0 then
-      add("no successor", "%d shards of %s", m.replicas, m.id)
-    end
-  end
-  add("result", "%s: %s", r.converged and "converged" or "NOT converged",
-    is_for_person and reword_reason(r) or r.reason)
-  output.facts(facts)
-end
-
-local function show_verdicts(report, all)
-  show_list({ "AFTER", "MEMBER", "VERDICT", "REASON" }, verdicts.rows(report), all, function(row) return row end)
-  for code, rule in pairs(report.refused_verdicts) do
-    output.warnings{ ("the core refused a verdict: %s (%s)"):format(rule, code) }
-  end
-end
-
----Scripts read a piped report, so it keeps its form. A review goes to standard error, and is always for a person.
----@type fun(report: table, all: boolean?, is_review: boolean?)
-local function show_moves(report, all, is_review)
-  local is_for_person = is_review or output.is_for_terminal()
-  show_verdicts(report, all)
-  show_list({ "MOVE", "FROM", "TO", "SIZE", "REASON" }, report.moves, all, function(m)
-    return { m.topic .. "/" .. m.partition, m.from or "-", m.to, m.bytes and format_bytes(m.bytes) or "-", m.reason }
-  end)
-  show_list({ "OFFLINE" }, report.after.offline_partitions, all, function(name) return { name } end)
-  show_list({ "OFFLINE WHILE DOWN" }, report.during and report.during.offline_partitions or {}, all,
-    function(name) return { name } end)
-  show_list({ "BELOW MIN IN SYNC" }, (report.during or report.after).below_min_in_sync_partitions or {}, all,
-    function(name) return { name } end)
-  -- The brokers' summary is only zeros if the cluster has nothing but shards.
-  local has_only_shards = report.after.partitions == 0 and report.quorum and (report.workers or {})[1]
-  local shows_summary = not (has_only_shards and is_for_person)
-  if shows_summary then
-    show_summary(report, is_for_person)
-  end
-  for i, part in ipairs(report.workers or {}) do
-    if shows_summary or i > 1 then
-      print()
-    end
-    show_workers(part, all, is_for_person)
-  end
-end
-
-local function show(report, all)
-  for _, chart in ipairs(CHARTS) do
-    show_chart(report, chart[1], chart[2], all)
-  end
-  show_moves(report, all)
-end
-
--- ---- the command ----
 
 local function check_options(o)
   for name, bounds in pairs(BOUNDS) do
@@ -495,30 +272,6 @@ local function run(policies, cluster, scenario, groups)
   return try(workers.simulate, policies, cluster, groups, scenario)
 end
 
-local function mark_arrays(r)
-  for _, list in ipairs{ r.moves, r.added, r.drained, r.failed, r.stopped, r.restarted, r.verdicts, r.overfills } do
-    json.array(list)
-  end
-  for _, score in ipairs{ r.before, r.after, r.during } do
-    json.array(score.members)
-    json.array(score.offline_partitions)
-    json.array(score.violations)
-  end
-  for _, part in ipairs(r.workers or {}) do
-    mark_arrays(part)
-  end
-end
-
-local function show_report(call, r, show_more)
-  mark_arrays(r)
-  output.answer(call, r, { method = "GET", body = call.global.json and json.encode(r) .. "\n" }, function()
-    show(r, call.options.all)
-    if show_more then
-      show_more()
-    end
-  end)
-end
-
 local function plan_for_kafka(call, fleet, scenario, candidates, texts)
   local o = call.options
   local plan, rest = try(kafka.begin, fleet.kafka, o, scenario, candidates, texts)
@@ -527,7 +280,7 @@ local function plan_for_kafka(call, fleet, scenario, candidates, texts)
   local r, final = run(policies, cluster, rest, {})
   local failure = try(kafka.finish, plan, o, { report = r, final = final, candidates = candidates, overrides = texts },
     { policies = policies, settings = spec.json((spec.describe(cluster, ""))).settings })
-  show_report(call, r, function() kafka.show_commands(plan, o, r) end)
+  simulate_report.show(call, r, function() kafka.show_commands(plan, o, r) end)
   warn(advice.of_policies(policies))
   kafka.show_warnings(r)
   if failure and (o.out or o.batches) then
@@ -564,7 +317,7 @@ local function simulate(c, call)
   end
   local cluster, policies, groups = prepare(fleet, candidates, texts, o["max-moves"], brokers ~= nil)
   local r, final = run(policies, cluster, scenario, groups)
-  show_report(call, r)
+  simulate_report.show(call, r)
   warn(advice.after_simulation(policies, r))
   if o.out and r.converged then
     local changed = {}
@@ -584,7 +337,6 @@ return {
   try = try,
   prepare = prepare_change,
   run_policies = run,
-  show_moves = show_moves,
 
   name = "simulate",
   args = { "[DIR|FILE...]" },

@@ -92,15 +92,19 @@ function workers.check_rules(policies, groups)
   return warnings
 end
 
--- Returns the selectors that are left for the brokers.
-local function share_selectors(list, brokers, groups, scenarios, field)
+-- Returns the selectors that are left for the brokers. `reasons` gets what happens to each worker, by its id.
+local function share_selectors(list, brokers, groups, scenarios, field, reasons)
   local left = {}
   for _, selector in ipairs(list or {}) do
     local is_used = false
     for i, group in ipairs(groups) do
-      if selectors.match(group, selector)[1] then
-        table.insert(scenarios[i][field], selector)
+      local ids = selectors.match(group, selector)
+      if ids[1] then
+        table.insert(scenarios[i][field == "restart" and field or "drain"], selector)
         is_used = true
+      end
+      for _, id in ipairs(EVENT_TEXTS[field] and ids or {}) do
+        reasons[id] = reasons[id] or id .. " " .. EVENT_TEXTS[field]
       end
     end
     if selectors.match(brokers, selector)[1] then
@@ -110,23 +114,6 @@ local function share_selectors(list, brokers, groups, scenarios, field)
     end
   end
   return left
-end
-
----@param groups table[]
----@param scenario veena.Scenario
----@return table<string, string> reasons what happens to each worker, by its id
-local function describe_events(groups, scenario)
-  local reasons = {}
-  for _, field in ipairs{ "restart", "stop", "fail" } do
-    for _, selector in ipairs(scenario[field] or {}) do
-      for _, group in ipairs(groups) do
-        for _, id in ipairs(selectors.match(group, selector)) do
-          reasons[id] = id .. " " .. EVENT_TEXTS[field]
-        end
-      end
-    end
-  end
-  return reasons
 end
 
 ---The policy sees each event as a drain, so its reasons must be corrected.
@@ -148,14 +135,13 @@ end
 ---@param scenario veena.Scenario loses the selectors that match only workers
 ---@return table report, table cluster
 function workers.simulate(policies, brokers, groups, scenario)
-  local scenarios, reasons = {}, describe_events(groups, scenario)
+  local scenarios, reasons = {}, {}
   for i = 1, #groups do
     scenarios[i] = { drain = {}, restart = {}, down_s = scenario.down_s, passes = scenario.passes,
       wait_s = scenario.wait_s, deadline_ms = scenario.deadline_ms }
   end
   for _, field in ipairs{ "drain", "fail", "stop", "restart" } do
-    scenario[field] = scenario[field]
-      and share_selectors(scenario[field], brokers, groups, scenarios, field == "restart" and field or "drain")
+    scenario[field] = scenario[field] and share_selectors(scenario[field], brokers, groups, scenarios, field, reasons)
   end
   local report, final = veena.simulate(policies, brokers, scenario)
   if groups[1] and report.quorum then

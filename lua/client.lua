@@ -49,6 +49,25 @@ local function fail(exit, message, answer)
 end
 client.fail = fail
 
+---@param name string
+---@param ... string|integer further segments of the path
+---@return string
+function client.topic_path(name, ...)
+  return table.concat({ "/v1/topics/" .. http.escape(name), ... }, "/")
+end
+
+---Returns the named options of a command as a query or a body, where a name has `_` in place of `-`.
+---@param options table
+---@param names string[]
+---@return table
+function client.fields(options, names)
+  local fields = {}
+  for _, name in ipairs(names) do
+    fields[(name:gsub("-", "_"))] = options[name]
+  end
+  return fields
+end
+
 -- "/v1/topics" and { prefix = "a" } -> "/v1/topics?prefix=a"; nil values are left out, keys go in order.
 function client.path(path, query)
   local keys = {}

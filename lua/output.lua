@@ -340,4 +340,15 @@ function output.warnings(list)
   end
 end
 
+---Formats replicas as one cell. Those in sync have a star, and eligible ones a plus.
+---@param replicas? table[]
+---@return string?
+function output.replicas(replicas)
+  local cells = {}
+  for i, replica in ipairs(replicas or {}) do
+    cells[i] = replica.id .. (replica.in_sync and "*" or replica.eligible and "+" or "")
+  end
+  return #cells > 0 and table.concat(cells, " ") or nil
+end
+
 return output

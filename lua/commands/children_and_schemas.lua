@@ -10,9 +10,7 @@ local output = require "veena.output"
 
 local fanout = {}
 
-local function topic_path(name, ...)
-  return table.concat({ "/v1/topics/" .. http.escape(name), ... }, "/")
-end
+local topic_path = client.topic_path
 
 local function with_position(problem, text)
   return (problem:gsub("at byte (%d+)", function(offset)

@@ -158,7 +158,7 @@ describe("the balancer", function()
     end
   end)
 
-  it("needs no more moves when few slots make it read the topics in slices", function()
+  it("needs no more moves when few slots make it read the topics in slices #extended", function()
     local f = Fleet.new("abcabc", { max_moves = 8 }):create(260, 3, 3)
     grow(f, "a", 780, 3)
     drain(f, f.ids[1])

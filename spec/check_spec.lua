@@ -29,7 +29,7 @@ local TAKES_LONG = { over_budget = true, waiting = true, stuck_moves = true, nev
   elects_the_dead = true }
 
 describe("the checker", function()
-  it("finds nothing wrong with the shipped policies (F35)", function()
+  it("finds nothing wrong with the shipped policies (F35) #extended", function()
     local r = veena.check({ placement = veena.policy("policies/placement.lua"),
       rebalance = veena.policy("policies/rebalance.lua"), liveness = veena.policy("policies/liveness.lua"),
       drain = veena.policy("policies/drain.lua") }, { clusters = FULL and 1000 or 40 })

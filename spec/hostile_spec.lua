@@ -180,7 +180,7 @@ describe("what is no answer is a fault:", function()
 end)
 
 describe("memory (F42)", function()
-  it("stays within the budget, and is given back", function()
+  it("stays within the budget, and is given back #extended", function()
     local function resident_kb()
       local file = assert(io.open("/proc/self/status"))
       local kb = tonumber(file:read("a"):match("VmRSS:%s+(%d+)"))

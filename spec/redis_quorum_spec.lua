@@ -266,7 +266,8 @@ describe("a Redis shard with a random history", function()
     r.checkpoint = kind == 3 and math.random(r.length) or r.checkpoint
   end
 
-  it("keeps every confirmed write, apart from the documented exceptions, and waits only for a cause", function()
+  it("keeps every confirmed write, apart from the documented exceptions, and waits only for a cause #extended",
+    function()
     math.randomseed(1)
     local chosen_after_fault = 0
     for round = 1, 30000 do

@@ -39,9 +39,11 @@ CHECK_SPECS := $(filter-out $(FULL_ONLY_SPECS) $(EXTENDED_SPECS),$(CLUSTER_SPECS
 TAGGED_SPECS := $(shell grep -l '#extended' $(CHECK_SPECS))
 
 # These start first, so that none of them runs alone at the end. Those that compute alternate with those that wait.
-LONG_SPECS := $(patsubst %,tests/cluster/%_spec.lua,policy_folder disks policy_pipeline worker_members docs author \
-	recovery conformance redis_routine layout worker_command connections liveness_policy redis_operations \
-	policy_review worker_python_runs command worker_liveness users start)
+LONG_SPECS := $(patsubst %,tests/cluster/%_spec.lua,policy_folder redis_routine docs disks layout worker_members \
+	policy_pipeline recovery conformance worker_command connections redis_operations command redis liveness_policy \
+	differential users membership arguments shard_runs)
+LONG_TAGGED_SPECS := $(patsubst %,tests/cluster/%_spec.lua,redis_faults policy_pipeline liveness_policy policy_review \
+	differential policy_folder disks conformance release author recovery policy_tools)
 # The list $2, starting with the words that match the patterns $1, in their order.
 starting_with = $(foreach p,$1,$(filter $p,$2)) $(filter-out $1,$2)
 
@@ -106,7 +108,8 @@ $(go_race_line)
 $(call plan_analysis,--exclude-pattern=balancer)
 jobs 3
 $(journeys_line)
-$(call cluster_lines,1200,short,$(TAGGED_SPECS),--tags=extended,-extended)
+$(call cluster_lines,1200,short,$(call starting_with,$(LONG_TAGGED_SPECS),$(TAGGED_SPECS)), \
+	--tags=extended,-extended)
 $(call cluster_lines,400,short,$(EXTENDED_SPECS))
 wait $(BUSY_JOBS)
 $(call unit_lines,unit,$(EXTENDED_UNITS))

@@ -111,7 +111,7 @@ describe("an author of policies", function()
 			print(require "veena.literal"({ 1, nil, 3, a = {}, ["b c"] = "d" }))]])
 	end)
 
-	harness.case("gets from the guide what it prints", { nodes = 1,
+	harness.case("gets from the guide what it prints #extended", { nodes = 1,
 		flags = { "--own-partitions", "off", "--dead-after-s", "86400" } }, function(c)
 		local node = c:leader()
 		local veena, mine = installed(c)
@@ -179,6 +179,7 @@ describe("an author of policies", function()
 		node:post("/v1/topics", { name = "orders", partitions = 6 }, 201)
 		local decision = node:get("/v1/decisions?kind=placement&topic=orders", 200).json.decisions[1]
 		local first = decision.id
+		assert.matches(first, select(2, veena("decisions --kind placement --topic orders")), 1, true)
 		local code, out = veena(("policy fixture %s %s"):format(first, mine))
 		assert(code == 0 and out:find("/mine/placement.lua", 1, true), out)
 		code, out = veena("policy test " .. mine)

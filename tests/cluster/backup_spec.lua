@@ -141,7 +141,7 @@ describe("backup", function()
 	end)
 
 	-- It receives a snapshot whose configuration has its name with the lost disk.
-	harness.case("begins a cluster whose first server can lose its disk and rejoin", {}, function(c)
+	harness.case("begins a cluster whose first server can lose its disk and rejoin #extended", {}, function(c)
 		local first = c.nodes[1]
 		must(c, "--url", url_of(c:leader()), "backup", c.dir .. "/backup")
 		for _, node in ipairs(c.nodes) do node:kill() end

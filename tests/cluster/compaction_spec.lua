@@ -96,7 +96,8 @@ describe("a full disk", function()
 	end)
 
 	for _, source in ipairs { "the log", "a snapshot" } do
-		case("that another program filled allows deletes, registration and a rebuild from " .. source, function(node)
+		local tag = source == "a snapshot" and "" or " #extended"
+		case("that another program filled allows deletes, registration and a rebuild from " .. source .. tag, function(node)
 			local function fill() os.execute(("head -c 80M /dev/zero >>%s/filler 2>/dev/null"):format(node.data)) end
 			for i = 1, 60 do assert.equal(201, create(node, "t" .. i, 100000).status) end
 			if source == "a snapshot" then node:post("/v1/cluster/snapshot", {}, 200) end

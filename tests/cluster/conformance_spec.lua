@@ -61,7 +61,7 @@ end
 
 -- `make faults` runs each tagged case as a program of its own.
 describe("the conformance tester", function()
-	harness.case("passes the Go example #go", NO_CLUSTER, function(c)
+	harness.case("passes the Go example #go #extended", NO_CLUSTER, function(c)
 		expect_pass(c, EXAMPLE, { "register", "shutdown", "marker", "new-epoch", "truncate", "accuse", "freeze",
 			"inventory", "old-servers" })
 	end)
@@ -140,7 +140,7 @@ describe("the conformance tester", function()
 	end)
 
 	-- Without a consumer, nothing in the background finds the loss before the scenario's own checks do.
-	harness.case("blames the move for records that its target lacks", NO_CLUSTER, function(c)
+	harness.case("blames the move for records that its target lacks #extended", NO_CLUSTER, function(c)
 		local adapter = write_adapter(c, ("local a = dofile %q; a.consume, a.linearizable = nil; return a"):format(EXAMPLE))
 		local env = { "EXAMPLE_BROKER=" .. BIN .. "broken-broker", "BROKEN_RULE=truncate a leftover before a copy" }
 		local status, out = select(2, start(c, env, adapter, "--json", "--scenario", "diverged-copy"))()

@@ -9,6 +9,20 @@ local SITUATIONS = { "/usr/bin/python3", "-B", "tests/connections/situations.py"
 local NETWORK = { "unshare", "--map-root-user", "--net", "sh", "-c",
 	'ip link set lo up && ip address add 192.0.2.1/32 dev lo && exec "$@"', "-" }
 
+-- `make check` runs another variant of each of these situations.
+local FURTHER_VARIANTS = {
+	leaves_a_missing_page = true,
+	leaves_a_gateway_page = true,
+	leaves_a_body_cut_off_by_a_proxy = true,
+	keeps_its_connection_after_refusal = true,
+	sends_no_write_twice_after_a_proxys_page = true,
+	keeps_its_addresses_while_dns_hangs = true,
+	trusts_an_intermediate_ca = true,
+	learns_only_as_a_member_over_http = true,
+	leaves_a_learned_address_after_overload = true,
+	repeats_a_waiting_heartbeat_without_learning = true,
+}
+
 local function make_certificates(c)
 	c:make_ca("ca")
 	c:make_ca("other")
@@ -49,7 +63,7 @@ describe("every client", function()
 
 	local list <close> = assert(io.popen(table.concat(SITUATIONS, " ")))
 	for name, tags in assert(list:read("a"):match(".+")):gmatch("(%S+)([^\n]*)") do
-		local title = name:gsub("_", " ") .. (tags:find("slow") and " #extended" or "")
+		local title = name:gsub("_", " ") .. ((tags:find("slow") or FURTHER_VARIANTS[name]) and " #extended" or "")
 		if tags:find("network") and not os.execute("unshare --map-root-user --net true 2>/dev/null") then
 			pending(title .. ": this user cannot make a network namespace")
 		else

@@ -105,6 +105,7 @@ end
 
 for _, name in ipairs { "the example broker", "the data node" } do
 	local is_go = name == "the example broker"
+	local if_data_node = is_go and "" or " #extended"
 
 	describe(name, function()
 		if os.execute(ISOLATE .. " mount -t tmpfs none /tmp 2>/dev/null") then
@@ -130,7 +131,8 @@ for _, name in ipairs { "the example broker", "the data node" } do
 				f:write("new", "b1")
 			end)
 
-			harness.case("is the only one to fail when its disk is full, and can be emptied", CLUSTER, function(c)
+			harness.case("is the only one to fail when its disk is full, and can be emptied" .. if_data_node,
+				CLUSTER, function(c)
 				local f = begin(c, is_go, 0)
 				f.sh:ok(("mkdir -p %s && ln -s %s %s/b1"):format(f.root, small_disk(c), f.root))
 				f:start("b1")
@@ -169,7 +171,7 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			assert.not_matches("records_lost", f:health())
 		end)
 
-		harness.case("saves a damaged log that has records which its replacement lacks", CLUSTER, function(c)
+		harness.case("saves a damaged log that has records which its replacement lacks" .. if_data_node, CLUSTER, function(c)
 			local f = begin(c, is_go, 2)
 			f:create("t", "b1", "b2")
 			f:stop("b1")
@@ -208,7 +210,7 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			end)
 		end
 
-		harness.case("does not move a damaged only copy", CLUSTER, function(c)
+		harness.case("does not move a damaged only copy" .. if_data_node, CLUSTER, function(c)
 			local f = begin(c, is_go, 1)
 			f:create("t", "b1")
 			f:start("b2")
@@ -218,7 +220,7 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			assert.equal("b1", f:partition("t").owner_id)
 		end)
 
-		harness.case("shows a lost only copy until the loss is accepted", CLUSTER, function(c)
+		harness.case("shows a lost only copy until the loss is accepted" .. if_data_node, CLUSTER, function(c)
 			local f = begin(c, is_go, 1)
 			f:create("t", "b1")
 			f:create("u", "b1")
@@ -237,7 +239,7 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			assert.not_matches("records_lost", f:health())
 		end)
 
-		harness.case("keeps other brokers' old logs until the loss is accepted", CLUSTER, function(c)
+		harness.case("keeps other brokers' old logs until the loss is accepted" .. if_data_node, CLUSTER, function(c)
 			local f = begin(c, is_go, 1)
 			local function confirm()
 				return f.node:get("/v1/confirm/topics/t/partitions/0?member=b2&id=" .. f.ids.t, 200).json
@@ -269,7 +271,7 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			f:wait_health("t/0, on b1, [^}]*lost records %(and 1 other partition%)")
 		end)
 
-		harness.case("reports its other logs after a restore, and keeps the damaged one", CLUSTER, function(c)
+		harness.case("reports its other logs after a restore, and keeps the damaged one" .. if_data_node, CLUSTER, function(c)
 			local f = begin(c, is_go, 2)
 			f:create("t", "b1", "b2")
 			f:create("other", "b1", "b2")
@@ -392,7 +394,8 @@ describe("partitions with lost records", function()
 		{ name = "a drain", command = "veena --yes decommission b2", is_urgent = true },
 		{ name = "their pool", command = "veena --yes settings set pool_tag=pool", is_urgent = true },
 	} do
-		harness.case("do not move to their old logs for " .. event.name, CLUSTER, function(c)
+		local tag = event.name == "their pool" and "" or " #extended"
+		harness.case("do not move to their old logs for " .. event.name .. tag, CLUSTER, function(c)
 			local f, topics = begin(c, true, 1), { "t", "u", "v", "w" }
 			local function owned_by(id) return f.node:get("/v1/cluster/members/" .. id, 200).json.owned_partitions end
 			for _, topic in ipairs(topics) do f:create(topic, "b1") end
@@ -478,7 +481,7 @@ describe("veena elect --all", function()
 		f.sh:ok("veena --yes elect --all --accept-data-loss", "elected 1 of 1")
 	end)
 
-	harness.case("gets past a damaged replica, which is then repaired", CLUSTER, function(c)
+	harness.case("gets past a damaged replica, which is then repaired #extended", CLUSTER, function(c)
 		local f, cut = prepare(c)
 		cut()
 		f:damage("b3", "t")

@@ -359,7 +359,8 @@ describe("veena simulate without a server", function()
 		{"topic":"t","partition":5,"replicas":[1,2],"log_dirs":["any","any"]},
 		{"topic":"t","partition":9,"replicas":[3,1],"log_dirs":["/a","any"]}]}]]
 
-	harness.case("reads and writes Kafka's format, and rejects bad input", options(1, { start = false }), function(c)
+	harness.case("reads and writes Kafka's format, and rejects bad input #extended",
+		options(1, { start = false }), function(c)
 		local sh = shell_of(c)
 		local function simulate(document, brokers, want)
 			write(c.dir .. "/in.json", document)

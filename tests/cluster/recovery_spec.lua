@@ -277,7 +277,8 @@ describe("the recovery hold", function()
 	end)
 
 	for _, action in ipairs { "adopt", "release" } do
-		harness.case("keeps a topic in the pool of its newest log, with " .. action, ALONE, function(c)
+		local tag = action == "adopt" and "" or " #extended"
+		harness.case("keeps a topic in the pool of its newest log, with " .. action .. tag, ALONE, function(c)
 			local node = c.nodes[1]
 			local function log(topic, leo, partition) return stored({ topic = topic, topic_id = OTHER_ID }, leo, partition) end
 			veena(c, 0, "settings", "set", "pool_tag=tier")
@@ -381,7 +382,7 @@ describe("data nodes", function()
 		end
 	end
 
-	harness.case("serve every acknowledged record again after all servers are lost",
+	harness.case("serve every acknowledged record again after all servers are lost #extended",
 		{ auth = "correct horse", tls = true, flags = FLAGS }, function(c)
 		c:leader():post("/v1/users", { username = "broker", password = "correct horse",
 			grants = { { action = "member", patterns = { "b*" } }, { action = "observe" } } }, 201)

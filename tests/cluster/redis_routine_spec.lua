@@ -179,7 +179,9 @@ describe("a Redis shard", function()
 	end)
 
 	for replicas = 1, 2 do
-		redis.case(("shows progress while a move sends and loads its data, with replicas=%d"):format(replicas), function(c)
+		local tag = replicas == 1 and "" or " #extended"
+		redis.case(("shows progress while a move sends and loads its data, with replicas=%d"):format(replicas) .. tag,
+			function(c)
 			local port = begin(c, { replicas = replicas }, "rdbcompression no\nkey-load-delay 50000\n"
 				.. "loading-process-events-interval-bytes 1024\n", nil, replicas + 1)
 			fill(port, 2000, 2000)

@@ -51,7 +51,7 @@ describe("a leader is replaced", function()
 		wait_for_successor(c, former)
 	end)
 
-	harness.case("if its followers have failed to reach it for a long time", CLUSTER, function(c)
+	harness.case("if its followers have failed to reach it for a long time #extended", CLUSTER, function(c)
 		local a = begin(c, 3)
 		-- The followers' own failures come first, as when the handover is delayed.
 		for i = 2, 3 do

@@ -46,7 +46,7 @@ describe("shards", function()
 		assert.equal(2 * 13, fleet.starts - starts)
 	end)
 
-	harness.case("return to a machine that has a worker for each topic under one name", CLUSTER, function(c)
+	harness.case("return to a machine that has a worker for each topic under one name #extended", CLUSTER, function(c)
 		local node, fleet, workers, before = start(c, 12)
 		node:post("/v1/topics", { name = "jobs-other", partitions = 1, stateless = true }, 201)
 		fleet:retire(workers.w2)
@@ -57,7 +57,7 @@ describe("shards", function()
 		await_layout(node, fleet, before)
 	end)
 
-	harness.case("return although each worker stops before the last has its shards back", CLUSTER, function(c)
+	harness.case("return although each worker stops before the last has its shards back #extended", CLUSTER, function(c)
 		local node, fleet, workers, before = start(c, 12)
 		for _, name in ipairs(NAMES) do
 			fleet:retire(workers[name])

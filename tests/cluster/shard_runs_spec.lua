@@ -175,7 +175,7 @@ describe("shards", function()
 		assert.same({ false, 0 }, { bad.ready, #bad.shards })
 	end)
 
-	harness.case("stay with the one good worker, however many have a bad release", CLUSTER, function(c)
+	harness.case("stay with the one good worker, however many have a bad release #extended", CLUSTER, function(c)
 		local node, fleet = begin(c, 8)
 		local good = fleet:add(JOBS)
 		fleet:settle(8)
@@ -189,7 +189,7 @@ describe("shards", function()
 		end
 	end)
 
-	harness.case("that fail everywhere do not keep a new worker unready", CLUSTER, function(c)
+	harness.case("that fail everywhere do not keep a new worker unready #extended", CLUSTER, function(c)
 		local _, fleet = begin(c, 8)
 		local old = fleet:add(JOBS)
 		fleet:settle(8)
@@ -209,7 +209,7 @@ describe("shards", function()
 		end)
 	end)
 
-	harness.case("that have recovered from an outage do not excuse a bad release", CLUSTER, function(c)
+	harness.case("that have recovered from an outage do not excuse a bad release #extended", CLUSTER, function(c)
 		local node, fleet = begin(c, 8)
 		local good = fleet:add(JOBS)
 		fleet:settle(8)
@@ -229,7 +229,8 @@ describe("shards", function()
 		end)
 	end)
 
-	harness.case("that once failed elsewhere do not make a worker with a broken topic ready", CLUSTER, function(c)
+	harness.case("that once failed elsewhere do not make a worker with a broken topic ready #extended",
+		CLUSTER, function(c)
 		local node, fleet = begin(c, 1)
 		node:post("/v1/topics", { name = "jobs-2", partitions = 1, stateless = true }, 201)
 		local old = fleet:add{ "jobs-2" }

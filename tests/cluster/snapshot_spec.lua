@@ -105,7 +105,8 @@ describe("a follower that was away", function()
 
 	-- F17: the image is not in before the others have made the next two: its disk waits for that. What comes behind the
 	-- image is kept until it is in, so one is enough; only who leads anew may not have kept it.
-	harness.case("F17: catches up when logs are cut before the image is in", { flags = OFTEN, faults = true }, function(c)
+	harness.case("F17: catches up when logs are cut before the image is in #extended",
+		{ flags = OFTEN, faults = true }, function(c)
 		local term = c:leader():status().term
 		local bulk, schema = {}, { type = "object", description = ("v"):rep(200000) }
 		for i = 1, harness.scaled(10, 100) do -- each is more than a chunk

@@ -198,7 +198,8 @@ describe("a start that would do harm", function()
 		["empty"] = function(path) damage(path, function() return "" end) end,
 	}
 	for what, lose in pairs(losses) do
-		harness.case("refuses a log whose term and vote are " .. what, ONE, function(c)
+		local tag = what == "damaged in one slot" and "" or " #extended"
+		harness.case("refuses a log whose term and vote are " .. what .. tag, ONE, function(c)
 			local node = c.nodes[1]
 			node:post("/v1/topics", { name = "kept", partitions = 3 }, 201)
 			node:stop()
@@ -269,7 +270,7 @@ describe("a start that would do harm", function()
 		return function() assert(os.execute("chmod 600 '" .. path .. "'")) end
 	end
 
-	harness.case("F27: changes no file where one is another user's", ONE, function(c)
+	harness.case("F27: changes no file where one is another user's #extended", ONE, function(c)
 		local node = c.nodes[1]
 		for i = 1, 5 do node:post("/v1/topics", { name = "kept-" .. i, partitions = 3 }, 201) end
 		node:post("/v1/cluster/snapshot", nil, 200, { ["X-Veena-Client"] = "test" })

@@ -230,7 +230,7 @@ describe("a node that is struck", function()
 			end
 		end)
 
-	harness.case("at any call of taking in an image has the whole of it after the next start",
+	harness.case("at any call of taking in an image has the whole of it after the next start #extended",
 		{ nodes = 1, joiners = 1, faults = true, flags = NEVER }, function(c)
 			local leader, joiner = c.nodes[1], c.nodes[2]
 			joiner.flags = { "--learner" }

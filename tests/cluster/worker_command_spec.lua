@@ -83,7 +83,8 @@ describe("veena worker", function()
 	local WRAPPER = 'sh -c "$(cat "$0.sh")" "$0"; true'
 
 	for name, script in pairs { ["a command"] = RUNNER, ["a program under a wrapper script"] = WRAPPER } do
-		harness.case(("lets %s finish a job in another process group"):format(name), OPTIONS, function(c)
+		local tag = script == WRAPPER and "" or " #extended"
+		harness.case(("lets %s finish a job in another process group"):format(name) .. tag, OPTIONS, function(c)
 			set_up(c, 20, { partitions = 1 })
 			write(c.log .. ".sh", RUNNER)
 			local w = start(c, "a", script, "--grace", "1h")
@@ -127,7 +128,8 @@ describe("veena worker", function()
 
 	for name, case in pairs { ["once the command has exited"] = { (POOL:gsub("until wait; do :; done", "wait")), "1h" },
 		["shortly before SIGKILL"] = { POOL, "3s" } } do
-		harness.case("sends SIGTERM to the rest of the group with --term-main " .. name, OPTIONS, function(c)
+		local tag = name == "once the command has exited" and "" or " #extended"
+		harness.case("sends SIGTERM to the rest of the group with --term-main " .. name .. tag, OPTIONS, function(c)
 			set_up(c, 20, { partitions = 1 })
 			local w = start(c, "a", case[1], "--grace", case[2], "--term-main")
 			wait_for(c.log, "job started")
@@ -137,7 +139,7 @@ describe("veena worker", function()
 		end)
 	end
 
-	harness.case("sends SIGTERM to the jobs that a wrapped program leaves behind", OPTIONS, function(c)
+	harness.case("sends SIGTERM to the jobs that a wrapped program leaves behind #extended", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 1 })
 		write(c.log .. ".sh", (RUNNER:gsub("until wait; do :; done", "wait; sleep 0.3")))
 		local w = start(c, "a", WRAPPER, "--grace", "1h")
@@ -226,7 +228,7 @@ describe("veena worker", function()
 		wait_ended(parent, child, supervisor)
 	end)
 
-	harness.case("leaves no command behind when the supervisor dies while it starts one", OPTIONS, function(c)
+	harness.case("leaves no command behind when the supervisor dies while it starts one #extended", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 8 })
 		local script = FIND_SUPERVISOR .. [[echo "pid $$" >>"$0"
 			read -r args </proc/$supervisor/cmdline; case $args in *__supervisor*) kill -9 $supervisor; esac
@@ -235,7 +237,7 @@ describe("veena worker", function()
 		wait_ended(wait_for(c.log, ("pid (%d+)\n"):rep(16)))
 	end)
 
-	harness.case("ends its other commands while the exec of one hangs", OPTIONS, function(c)
+	harness.case("ends its other commands while the exec of one hangs #extended", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 2 })
 		local first, second, supervisor = start_two_jobs(c)
 		-- A write lease (F_SETLEASE, F_WRLCK) blocks every open of the file, for up to 45 seconds.
@@ -250,7 +252,9 @@ describe("veena worker", function()
 
 	for _, call in ipairs { "fork", "setsid" } do
 		for _, victim in ipairs { "supervisor", "worker" } do
-			harness.case(("ends all if the %s dies with a child frozen after %s"):format(victim, call), OPTIONS, function(c)
+			local tag = call == "fork" and victim == "supervisor" and "" or " #extended"
+			harness.case(("ends all if the %s dies with a child frozen after %s"):format(victim, call) .. tag,
+				OPTIONS, function(c)
 				set_up(c, 20, { partitions = 2 })
 				local first, second, supervisor = start_two_jobs(c, "frozen_fork")
 				local worker = wait_for("/proc/" .. supervisor .. "/status", "PPid:%s(%d+)")

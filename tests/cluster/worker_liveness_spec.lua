@@ -60,7 +60,8 @@ describe("veena worker", function()
 
 	for fault, reason in pairs { ["lock.acquire()"] = "did not finish in time", ["status = 503"] = "returned 503",
 		["status = None"] = "got no HTTP response" } do
-		harness.case("notices with --live-http a request that " .. reason, OPTIONS, function(c)
+		local tag = reason == "returned 503" and "" or " #extended"
+		harness.case("notices with --live-http a request that " .. reason .. tag, OPTIONS, function(c)
 			set_up(c, 20, { partitions = 1 })
 			write(c.log .. ".py", ([[import http.server, os, threading
 lock, served = threading.Lock(), []

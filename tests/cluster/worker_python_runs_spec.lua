@@ -83,7 +83,8 @@ veena.Worker("jobs", work, reports_running=True, watchdog=0.7, watchdog_grace=10
 	end)
 
 	for _, moment in ipairs { "runs", "stops" } do
-		harness.case("exits with its children if work hangs while it " .. moment, OPTIONS, function(c)
+		local tag = moment == "runs" and "" or " #extended"
+		harness.case("exits with its children if work hangs while it " .. moment .. tag, OPTIONS, function(c)
 			local _, w = start(c, 1, ([[
 def work(shard, run):
     child = multiprocessing.get_context("fork").Process(target=time.sleep, args=(100,))
@@ -104,7 +105,7 @@ worker.run()
 	end
 
 	for name, condition in pairs { ["a restart"] = "starts > 1", ["the first start, once it has to leave"] = "True" } do
-		harness.case("exits if work hangs in " .. name, OPTIONS, function(c)
+		harness.case("exits if work hangs in " .. name .. " #extended", OPTIONS, function(c)
 			local _, w = start(c, 1, ([[
 starts = 0
 
@@ -129,7 +130,9 @@ worker.run()
 	for name, call in pairs { to_thread = "await asyncio.to_thread(job)",
 		["its own executor"] = "await asyncio.get_running_loop().run_in_executor(pool, job)",
 		["a child task"] = "asyncio.create_task(child()); await asyncio.Event().wait()" } do
-		harness.case("keeps the shard of a cancelled coroutine until its work has ended in " .. name, OPTIONS, function(c)
+		local tag = name == "a child task" and "" or " #extended"
+		harness.case("keeps the shard of a cancelled coroutine until its work has ended in " .. name .. tag,
+			OPTIONS, function(c)
 			local n, w = start(c, 1, ([[
 import concurrent.futures, contextvars
 pool = concurrent.futures.ThreadPoolExecutor()
@@ -173,7 +176,8 @@ asyncio.run(main())
 		end)
 	end
 
-	harness.case("restarts a coroutine that fails while its thread waits for the run to stop", OPTIONS, function(c)
+	harness.case("restarts a coroutine that fails while its thread waits for the run to stop #extended",
+		OPTIONS, function(c)
 		local _, w = start(c, 1, [[
 async def work(shard, run):
     print("start")
@@ -190,7 +194,7 @@ veena.Worker("jobs", work).run()
 		stop(w)
 	end)
 
-	harness.case("exits if a call of a coroutine that has ended misses the watchdog", OPTIONS, function(c)
+	harness.case("exits if a call of a coroutine that has ended misses the watchdog #extended", OPTIONS, function(c)
 		local _, w = start(c, 1, [[
 async def work(shard, run):
     await asyncio.wait_for(asyncio.to_thread(wait_for_file, "never"), 0.2)
@@ -228,7 +232,7 @@ veena.Worker("jobs", work).run()
 		for _, name in ipairs { "created", "gathered", "cancelled" } do assert.matches("flushed " .. name, out) end
 	end)
 
-	harness.case("cancels a child task that has survived the failure of a TaskGroup", OPTIONS, function(c)
+	harness.case("cancels a child task that has survived the failure of a TaskGroup #extended", OPTIONS, function(c)
 		local _, w = start(c, 1, [[
 async def fail():
     raise KeyError("key")
@@ -252,7 +256,7 @@ veena.Worker("jobs", work).run()
 		stop(w)
 	end)
 
-	harness.case("lets a coroutine clean up when the program's main returns", OPTIONS, function(c)
+	harness.case("lets a coroutine clean up when the program's main returns #extended", OPTIONS, function(c)
 		local n, w = start(c, 1, [[
 async def work(shard, run):
     started.set()

@@ -26,7 +26,7 @@ describe("quiet hours", function()
     assert.equal(4, #veena.try(rebalance, at(12, true)).intents)
   end)
 
-  it("pass the checker", function()
+  it("pass the checker #extended", function()
     local r = veena.check(rebalance, { clusters = 30 })
     assert(r.ok, r.failures[1] and r.failures[1].message)
   end)

@@ -9,7 +9,6 @@
 
 #include <cmocka.h>
 
-#include "base/clock.h"
 #include "base/cpu_time.h"
 #include "base/mem.h"
 #include "base/rand.h"
@@ -180,10 +179,10 @@ static void test_f39_f40_budget_ends_every_run(void **state)
 		"while true do string.format('%99d', 1) end",
 	};
 	for (size_t i = 0; i < ARRAY_LEN(sources); i++) {
-		const uint64_t before = clock_mono_ms();
+		const uint64_t before_ns = cpu_time_thread_ns();
 		gives_fault(sources[i], SANDBOX_FAULT_BUDGET, "budget");
 		/* Sanitizers slow everything: only an order of magnitude is checked, far below "for ever". */
-		assert_true(clock_mono_ms() - before < 20u * small_budget.cpu_ms);
+		assert_true((cpu_time_thread_ns() - before_ns) / 1000000 < 20u * small_budget.cpu_ms);
 	}
 }
 

@@ -9,6 +9,7 @@ local sides = require "cluster.differential.sides"
 local CLUSTER = { nodes = 1, alone = true, flags = { "--own-partitions", "off" } }
 local QUIET_MS = 1500 -- A cluster is at rest once nothing has changed for this long, and no move is in flight.
 local PATIENCE_MS = 25000 -- for agreement. The server's rebalance notices the passing of time only every 10 s.
+local TIE_BREAKS = 60 -- that the kit tries. An idle machine gets through these within PATIENCE_MS.
 
 local function has_moves(state)
 	for _, a in ipairs(state.assignments) do
@@ -40,7 +41,7 @@ end
 -- Runs all sides on the same clock until the server is at rest and the first kit agrees with it. Returns its state.
 local function await_agreement(drawn, live, kits, least_ms, step)
 	local began_ms = harness.proc.now_ms()
-	local kit_ms, changed_ms, last, lines = began_ms, began_ms, {}, {}
+	local kit_ms, changed_ms, last, lines, tie_breaks = began_ms, began_ms, {}, {}, 0
 	repeat
 		live:idle(300) -- The controllers finish their work before the next copies do, as in the kit.
 		live:serve()
@@ -51,12 +52,14 @@ local function await_agreement(drawn, live, kits, least_ms, step)
 		local _, assignments = outcome.of(state)
 		if has_moves(state) or outcome.compare(assignments, last)[1] then changed_ms = now_ms end
 		last = assignments
-		if now_ms >= began_ms + least_ms and now_ms >= changed_ms + QUIET_MS then
+		local is_at_rest = now_ms >= began_ms + least_ms and now_ms >= changed_ms + QUIET_MS
+		if is_at_rest then
 			lines = find_differences(drawn, live, state, kits[1])
 			if not lines[1] then return state end
-			kits[1]:break_ties_again()
+			kits[1]:break_ties_again(live)
+			tie_breaks = tie_breaks + 1
 		end
-	until now_ms > began_ms + least_ms + PATIENCE_MS
+	until now_ms > began_ms + least_ms + PATIENCE_MS and not (is_at_rest and tie_breaks < TIE_BREAKS)
 	error(("%s, under the policy %s:\n%s"):format(step, drawn.policy,
 		lines[1] and table.concat(lines, "\n") or "the cluster does not come to rest"), 0)
 end
@@ -81,7 +84,7 @@ local function play(c, drawn, plant)
 	for _ = 1, plant and 10 or 0 do
 		planted = find_differences(drawn, live, state, kits[2])
 		if not planted[1] then break end
-		kits[2]:break_ties_again()
+		kits[2]:break_ties_again(live)
 	end
 	return table.concat(planted, "\n")
 end

@@ -172,10 +172,13 @@ function Kit:start(description)
 end
 
 -- The planner breaks ties by the log index and the clock. This repeats all steps since the start from another index,
--- and with the other order of plans and copies.
-function Kit:break_ties_again()
+-- and with the other order of plans and copies. That can take longer than the lease of a live broker.
+function Kit:break_ties_again(live)
 	self.has_slow_copies = not self.has_slow_copies
-	for _, step in ipairs(self.steps) do with_plant(self, step) end
+	for _, step in ipairs(self.steps) do
+		with_plant(self, step)
+		live.brokers:send_heartbeats()
+	end
 end
 
 -- Returns whether the kit's policies would leave the described cluster as it is.

@@ -359,8 +359,7 @@ describe("veena simulate without a server", function()
 		{"topic":"t","partition":5,"replicas":[1,2],"log_dirs":["any","any"]},
 		{"topic":"t","partition":9,"replicas":[3,1],"log_dirs":["/a","any"]}]}]]
 
-	harness.case("reads and writes Kafka's format, and rejects bad input #extended",
-		options(1, { start = false }), function(c)
+	harness.case("reads and writes Kafka's format, and rejects bad input", options(1, { start = false }), function(c)
 		local sh = shell_of(c)
 		local function simulate(document, brokers, want)
 			write(c.dir .. "/in.json", document)
@@ -382,7 +381,10 @@ describe("veena simulate without a server", function()
 		assert.matches("warning: t: .* 1 of 2 partitions are raised to 3", simulate(KAFKA:gsub("3,1", "3,1,2"), "1\n2\n3"))
 		assert.matches("broker 3 has a replica of t/9 but is not in the list", simulate(KAFKA, "1 a\n2 a"))
 		assert.matches("t/5 is listed twice", simulate(KAFKA:gsub(":9", ":5"), "1\n2\n3", 1))
+	end)
 
+	harness.case("rejects a value of the wrong type anywhere #extended", options(1, { start = false }), function(c)
+		local sh = shell_of(c)
 		-- Each value in turn is replaced by one of another type. Nothing may end in a Lua error.
 		local dump = [[{"kind":"topic","name":"t","partitions":1,"replicas":2,"labels":{"k":"v"}}
 			{"kind":"setting","name":"max_disk","value":0.5}

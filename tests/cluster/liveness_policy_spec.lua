@@ -44,8 +44,9 @@ for _, ending in ipairs{ { "kill -9", datanodes.kill, "--fail" }, { "SIGTERM", d
 		assert.same({ is_clean and "dead" or "alive", is_clean or nil, replicas }, { m.status, m.awaits_verdict, m.replicas })
 	end
 
-	describe(("after %s, the example liveness policy #extended"):format(signal), function()
-		harness.case("spot rebuilds a spot instance, and waits for another broker", CLUSTER, function(c)
+	describe(("after %s, the example liveness policy"):format(signal), function()
+		local tag = is_clean and "" or " #extended"
+		harness.case("spot rebuilds a spot instance, and waits for another broker" .. tag, CLUSTER, function(c)
 			local run = begin(c, "spot", { "spot=no", "spot=yes", "spot=no", "spot=no" }, 3)
 			run("echo 'return { reveiw = error }' | veena --yes policy push liveness - 2>&1 || true", "'judge' or 'review'")
 			local preview = run("EDITOR=true veena --yes policy edit liveness liveness.lua --no-check")
@@ -65,7 +66,7 @@ for _, ending in ipairs{ { "kill -9", datanodes.kill, "--fail" }, { "SIGTERM", d
 			assert_spared(c, "b1", 4)
 		end)
 
-		harness.case("site_grace rebuilds a site only after its grace period", CLUSTER, function(c)
+		harness.case("site_grace rebuilds a site only after its grace period #extended", CLUSTER, function(c)
 			local run = begin(c, "site_grace", { "rack=r1", "rack=r1", "rack=r2", "rack=r3" }, 2)
 			run("veena --yes policy push --no-check liveness liveness.lua")
 			run("veena --yes policy set rebalance replace_dead_after_s=5")
@@ -84,7 +85,7 @@ for _, ending in ipairs{ { "kill -9", datanodes.kill, "--fail" }, { "SIGTERM", d
 			eventually("the site is rebuilt", function() return count_in_sync(c, "b3") + count_in_sync(c, "b4") == 8 end)
 		end)
 
-		harness.case("slow_pools sets a slow broker aside, except for batch work", CLUSTER, function(c)
+		harness.case("slow_pools sets a slow broker aside, except for batch work #extended", CLUSTER, function(c)
 			local run = begin(c, "slow_pools", { "pool=batch", "pool=batch", "pool=batch" }, 3)
 			run("veena --yes policy push --no-check liveness liveness.lua")
 			assert.not_matches("set_aside", run("veena simulate --slow b2"))
@@ -112,7 +113,7 @@ for _, ending in ipairs{ { "kill -9", datanodes.kill, "--fail" }, { "SIGTERM", d
 			eventually("b2 rejoins", function() return count_in_sync(c, "b2") == 3 end)
 		end)
 
-		harness.case("autoscaling rebuilds a lost broker, and removes it", CLUSTER, function(c)
+		harness.case("autoscaling rebuilds a lost broker, and removes it #extended", CLUSTER, function(c)
 			local run = begin(c, "autoscaling", { "rack=r1", "rack=r2", "rack=r3" }, 2)
 			run("veena settings set failover_after_s=2 dead_after_s=3")
 			run("veena --yes policy push --no-check liveness liveness.lua")

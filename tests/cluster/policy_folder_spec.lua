@@ -300,7 +300,7 @@ local function undo_restores_a_push(c)
 end
 
 describe("an undo", function()
-	harness.case("restores all that a push changed, in one entry #extended", folder.options(), function(c)
+	harness.case("restores all that a push changed, in one entry", folder.options(), function(c)
 		local node, sh = undo_restores_a_push(c)
 		local entries = node:get("/v1/log?limit=1000", 200).json.entries
 		local rollbacks = {}

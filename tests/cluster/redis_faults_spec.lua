@@ -449,10 +449,10 @@ local function start_after_takeover(c, id)
 end
 
 describe("Redis agents", function()
+	case("planned_stop resync_then_crash short_aof_and_slow_agent")
 	case("corrupt_replica administrator short_aof_and_crash_of_all")
 
 	describe("#extended", function()
-		case("planned_stop resync_then_crash short_aof_and_slow_agent")
 		case("corrupt_primary_and_crash_of_all crashes_during_rewrites commands_denied")
 		case("swapped_databases repeats_after_flush short_aof_then_rewrite")
 		case("repeats_with_wait_alone writes_after_rewrites snapshot_of_clean_stop")

@@ -270,7 +270,7 @@ describe("a start that would do harm", function()
 		return function() assert(os.execute("chmod 600 '" .. path .. "'")) end
 	end
 
-	harness.case("F27: changes no file where one is another user's #extended", ONE, function(c)
+	harness.case("F27: changes no file where one is another user's", ONE, function(c)
 		local node = c.nodes[1]
 		for i = 1, 5 do node:post("/v1/topics", { name = "kept-" .. i, partitions = 3 }, 201) end
 		node:post("/v1/cluster/snapshot", nil, 200, { ["X-Veena-Client"] = "test" })

@@ -234,13 +234,17 @@ static bool is_healthy(void)
 }
 
 /* The change is refused while the partition is moving, so it is repeated. A broker that was set aside under longer
- * timeouts may have minutes left, so the operator uncordons it. */
+ * timeouts may have minutes left, so the operator uncordons it. A partition that has lost records cannot return to its
+ * former brokers until the operator accepts the loss. */
 static bool restore_health(void)
 {
 	for (int i = 0; i < fleet.count; i++)
 		if (set_has(fleet.metadata->set_aside, i) && one_in(8))
 			call_send(NULL, SVC_MEMBER_PATCH, -1, NULL, "{\"placeable\":true}")->request.member_id =
 			    str_of(fleet.brokers[i].name);
+	if (subject()->has_loss && one_in(8))
+		call_send(NULL, SVC_LOSS_ACCEPT, subject_partition(), NULL, "{\"topic_id\":\"%s\"}",
+		          fleet.partitions[subject_partition()].topic_id);
 	if (!is_healthy() && one_in(8))
 		call_send(NULL, SVC_TOPIC_ALTER, subject_partition(), NULL,
 		          "{\"replicas\":3,\"min_in_sync\":2,\"unclean\":false,\"write_without_lease\":false}");

@@ -94,7 +94,7 @@ struct assignment_state {
 	int leader, target, min_in_sync, min_in_sync_wanted;
 	broker_set replicas, in_sync, eligible; /* A single owner is its own in-sync set, and has no `replicas`. */
 	broker_set former;
-	bool exists, held, replacing, unclean, write_without_lease;
+	bool exists, held, replacing, unclean, write_without_lease, has_loss;
 };
 
 static inline broker_set complete_replicas(const struct assignment_state *a)

@@ -7,6 +7,7 @@
 #include "fsm/policies/policies.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/former.h"
+#include "fsm/serving/losses.h"
 #include "fsm/serving/withheld.h"
 #include "model/commands.h"
 #include "model/entry.h"
@@ -139,6 +140,7 @@ static void read_topic(struct store_txn *txn, int t, struct metadata *now)
 			.min_in_sync_wanted = (int)extra.min_in_sync_wanted,
 			.unclean = extra.unclean,
 			.write_without_lease = extra.write_without_lease,
+			.has_loss = fsm_get_loss(txn, topic.name, number, &(struct str){ 0 }),
 		};
 		read_assignment(txn, &topic, p, now);
 		if (number == 0)

@@ -104,9 +104,16 @@ local function heartbeat(s)
   end
   s.hinted = s.version
   s.shards_digest = nil -- After a rollback the server rejects the field, so a repeated heartbeat goes without it.
-  local response, _, _, _, status = api.request("send a heartbeat", "POST", s.path .. "/heartbeat",
+  local response, code, _, _, status = api.request("send a heartbeat", "POST", s.path .. "/heartbeat",
     { body = body, keeps_lease = true, timeout_s = s.lease_s / 3, expected = "member_not_found" })
   s.is_unanswered = not (response or status)
+  -- A server that was rolled back rejects what its release lacks.
+  if status == 400 then
+    s.accepts_restarting = nil
+  end
+  if (code == "unknown_field" or code == "held_back") and not body.shards_digest then
+    s.accepts_states = nil
+  end
   if status == 404 then
     if not has_stopped then -- Otherwise this heartbeat was overtaken by the worker's own request to leave.
       api.log("veena no longer knows this worker; stopping its shards")

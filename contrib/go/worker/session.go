@@ -171,13 +171,18 @@ func (w *worker) heartbeat(ctx context.Context, s *session) error {
 		Leaving       bool          `json:"leaving,omitempty"`
 		ReportsStates bool          `json:"reports_states,omitempty"`
 		States        []stateReport `json:"states,omitempty"`
-	}{s.version.Load(), s.shardsDigest, w.shards.released(), w.leaving.Load(),
-		s.AcceptsStates && w.config.ReportsRunning, w.shards.states()}
+	}{s.version.Load(), s.shardsDigest, w.shards.released(), w.leaving.Load(), false, nil}
+	if s.AcceptsStates {
+		body.ReportsStates, body.States = w.config.ReportsRunning, w.shards.states()
+	}
 	s.shardsDigest = "" // After a rollback the server rejects the field, so a repeated heartbeat goes without it.
 	r := s.request(http.MethodPost, "/heartbeat", body)
 	r.KeepsLease = true
 	err := w.do(ctx, s.lease()/3, r, &response)
 	s.unanswered = err != nil && status(err) == 0
+	if code := client.Code(err); (code == "unknown_field" || code == "held_back") && body.ShardsDigest == "" {
+		s.AcceptsStates = false // The server was rolled back to a release before 0.5.0.
+	}
 	if status(err) == http.StatusNotFound {
 		w.session.Store(nil)
 		w.readiness.Store(nil)

@@ -186,7 +186,12 @@ class Worker:
         if "shards_digest" in session.last:
             body["shards_digest"] = session.last.pop("shards_digest")
         sent = now()
-        response = self._call(session, "POST", "/heartbeat", body, session.lease_s / 3, keeps_lease=True)
+        try:
+            response = self._call(session, "POST", "/heartbeat", body, session.lease_s / 3, keeps_lease=True)
+        except Error as error:
+            if error.code in ("unknown_field", "held_back") and "shards_digest" not in body:
+                session.last.pop("accepts_states", None)  # The server was rolled back to a release before 0.5.0.
+            raise
         if response.get("shards_unchanged"):
             response["shards"] = session.last["shards"]
         session.last, session.version, self._last_failure = response, response["version"], ""

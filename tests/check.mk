@@ -12,7 +12,7 @@ unit_lines = $(foreach p,$2,cmocka 300 $1/$(notdir $p) $3 $p$(newline))
 spec_line = busted $1 policies/spec$4 SCALE=$2 $(call LUA_PATHS,release) $(BUSTED) $3 $(SPECS)
 # Cluster specs mostly wait, so they run side by side. At each scale, these run alone, because they saturate the machine
 # or depend on its speed.
-ALONE_short := leases overload
+ALONE_short := editor leases overload
 ALONE_full := $(ALONE_short) backup release runbook space threads users watch
 # $1 seconds, $2 scale, $3 specs, $4 optional options of busted, $5 an optional suffix of the name
 cluster_lines = $(foreach f,$3,busted$(if $(filter $(ALONE_$2:%=tests/cluster/%_spec.lua),$f),!) $1 \

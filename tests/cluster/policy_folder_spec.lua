@@ -219,11 +219,13 @@ describe("the review of a scripted push", function()
 		end
 		local source = liveness 'name = "spot", applies = function(_, m) return m.tags.spot end, overrides = error'
 		local trial = node:post("/v1/policies/liveness/try", { source = source, simulate = { add = 0 } }, 200).json
-		assert.matches("fails if b22 is silent", trial.warnings[1])
+		-- The server stops at a time limit, which --strict lacks. It tries b22 as soon as it has finished one broker.
+		if trial.fault_trial.members[1] then assert.matches("fails if b22 is silent", trial.warnings[1]) end
 		assert.equal(24, #trial.fault_trial.members + trial.fault_trial.untried)
 		-- This comes last, because the brokers may be dead by the time it ends.
 		sh:write("p/liveness.lua", source)
-		sh:exits(1, PUSH .. "p --strict", "14 more combinations of tags and labels were not tried")
+		assert.matches("fails if b22 is silent",
+			sh:exits(1, PUSH .. "p --strict", "14 more combinations of tags and labels were not tried"))
 	end)
 
 	harness.case("warns when the policies would run different versions of a module", folder.options(), function(c)

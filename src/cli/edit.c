@@ -68,6 +68,47 @@ static void catch_interrupt(void)
 	(void)sigaction(SIGINT, &act, NULL); /* fails only on a wrong number */
 }
 
+/* Returns false after Ctrl-C. SIGINT stays blocked until ppoll waits, so it cannot arrive just after the check. */
+static bool await_input(void)
+{
+	struct pollfd input = { .fd = STDIN_FILENO, .events = POLLIN };
+	sigset_t blocked, before;
+
+	sigemptyset(&blocked);
+	sigaddset(&blocked, SIGINT);
+	(void)pthread_sigmask(SIG_BLOCK, &blocked, &before);
+	while (!interrupted && ppoll(&input, 1, NULL, &before) < 0 && errno == EINTR)
+		continue;
+	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	return !interrupted;
+}
+
+/* Replaces libedit's reader, which notices Ctrl-C only if the signal interrupts its read. */
+static int read_character(EditLine *el, wchar_t *out)
+{
+	mbstate_t state = { 0 };
+	char byte;
+
+	(void)el;
+	*out = L'\0';
+	while (await_input()) {
+		const ssize_t n = read(STDIN_FILENO, &byte, 1);
+
+		if (n <= 0)
+			return (int)n;
+		size_t len = mbrtowc(out, &byte, 1, &state);
+
+		if (len == (size_t)-1) { /* Skip an invalid sequence. This byte may begin the next character. */
+			state = (mbstate_t){ 0 };
+			len = mbrtowc(out, &byte, 1, &state);
+		}
+		if (len <= 1)
+			return 1;
+	}
+	errno = EINTR;
+	return -1;
+}
+
 /* ---- completion ---- */
 
 static char *prompt_of(EditLine *el)
@@ -201,6 +242,7 @@ static int edit_open(lua_State *L)
 	el_set(edit.el, EL_BIND, PASTE_BEGIN, "veena-paste", NULL);
 	el_set(edit.el, EL_BIND, "^R", "em-inc-search-prev", NULL);
 	el_set(edit.el, EL_SIGNAL, 0);
+	el_set(edit.el, EL_GETCFN, read_character);
 	catch_interrupt();
 	lua_newuserdatauv(L, 0, 0); /* its end is the session's */
 	lua_createtable(L, 0, 1);

@@ -198,7 +198,7 @@ local function warn_of_missing(topics)
     changed:wait()
   end
   for _, topic in ipairs(topics) do
-    local _, code = api.request("read " .. topic, "GET", "/v1/topics/" .. http.escape(topic) .. "?consistency=strong",
+    local _, code = api.request("read " .. topic, "GET", client.topic_path(topic) .. "?consistency=strong",
       { expected = "topic_not_found" })
     if code == "topic_not_found" then
       api.log("waiting for the topic %s; create it with `veena topics create %s --stateless`", topic, topic)

@@ -23,12 +23,12 @@ local function read(c, path)
 end
 
 local function read_topic(c, name)
-  return read(c, "/v1/topics/" .. http.escape(name))
+  return read(c, client.topic_path(name))
 end
 
 local function read_assignment(c, name)
   local topic, partition = changes.split_partition(name or "")
-  return partition and read(c, ("/v1/topics/%s/partitions/%s"):format(http.escape(topic), partition))
+  return partition and read(c, client.topic_path(topic, "partitions", partition))
 end
 
 -- Prints the finding as the command's result.

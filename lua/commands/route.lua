@@ -1,6 +1,6 @@
 -- `veena route`: show the shard of a key, with its owner and address.
 
-local http = require "veena.http"
+local client = require "veena.client"
 local json = require "veena.json"
 local output = require "veena.output"
 
@@ -45,7 +45,7 @@ return {
   example = "veena route orders alice",
   run = function(c, call)
     local topic, key = call.args[1], call.args[2]
-    local routes = c:call("GET", "/v1/topics/" .. http.escape(topic) .. "/routes").routes
+    local routes = c:call("GET", client.topic_path(topic, "routes")).routes
     local route = routes[crc32(key) % #routes + 1]
     route.topic = topic
     output.answer(call, route, { method = "GET", body = json.encode(route) .. "\n" }, show)

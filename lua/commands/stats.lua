@@ -1,7 +1,7 @@
 -- `veena stats`: show the load that brokers report.
 
+local client = require "veena.client"
 local format_bytes = require "veena.format_bytes"
-local http = require "veena.http"
 local output = require "veena.output"
 
 ---@param stats table<string, number>
@@ -36,7 +36,7 @@ return {
   example = "veena stats orders",
   run = function(c, call)
     local topic = call.args[1]
-    local body, answer = c:call("GET", topic and "/v1/topics/" .. http.escape(topic) .. "/stats" or "/v1/cluster/stats")
+    local body, answer = c:call("GET", topic and client.topic_path(topic, "stats") or "/v1/cluster/stats")
     output.answer(call, body, answer, show)
   end,
 }

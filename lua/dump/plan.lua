@@ -163,7 +163,7 @@ function PLANNERS.topic(p, want, have)
   elseif next(body) then
     -- The id protects a topic that was recreated in the meantime.
     add(p, "topics", want, { what = ("alter topic %s: %s"):format(want.name, format.encode(body)), method = "PATCH",
-      path = client.path("/v1/topics/" .. http.escape(want.name), { id = p.topic_ids[want.name] }), body = body,
+      path = client.path(client.topic_path(want.name), { id = p.topic_ids[want.name] }), body = body,
       topic = changes.may_stop_writes("PATCH", body) and want.name or nil })
     return rules.check("topic_alter", json.encode(body)) or check_topic(p, base, body)
   end
@@ -185,7 +185,7 @@ function PLANNERS.child(p, want, have)
   local body = { child = want.name, remote = want.remote, remote_topic = want.remote_topic, from = want.from,
     lanes = want.lanes, delay_ms = want.delay_ms }
   add(p, "children", want, { what = ("attach %s to %s, on %s"):format(want.name, want.parent, want.remote),
-    method = "POST", path = ("/v1/topics/%s/children"):format(http.escape(want.parent)), body = body })
+    method = "POST", path = client.topic_path(want.parent, "children"), body = body })
   local problem = rules.check("child_attach", json.encode(body)) or claim_name(p, want.name)
     or check_root_topic(p, want.parent)
   if not problem and select(2, probe(p, "GET", "/v1/remotes/" .. want.remote)) == 404 then

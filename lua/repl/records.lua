@@ -227,7 +227,7 @@ end
 
 -- `change` has the fields of PATCH /v1/topics/NAME, or is that request's JSON text. Returns false for a dry run.
 local function alter_topic(c, name, change, ...)
-  local path, verb = "/v1/topics/" .. http.escape(name), assert(verbs.find("topics alter"))
+  local path, verb = client.topic_path(name), assert(verbs.find("topics alter"))
   local is_text = type(change) == "string"
   local body = arguments.merge(verb, not is_text and change or nil, ...)
   local is_dry_run = body.dry_run or body["dry-run"]
@@ -254,7 +254,7 @@ end
 
 -- A topic keeps its client, so its methods reach the same cluster after a switch of context.
 local function new_topic(c, record)
-  local path = "/v1/topics/" .. http.escape(record.name)
+  local path = client.topic_path(record.name)
   return new_record(record, "topics", function(t) verbs.find("topics get").show(t, c) end, {
     alter = function(...)
       if alter_topic(c, record.name, ...) then
@@ -281,7 +281,7 @@ end
 function records.add(session, env)
   function env.topic(name, ...)
     arguments.limit("topic", 1, name, ...)
-    return new_topic(session.client, (session.client:call("GET", "/v1/topics/" .. http.escape(name))))
+    return new_topic(session.client, (session.client:call("GET", client.topic_path(name))))
   end
   function env.member(id, ...)
     arguments.limit("member", 1, id, ...)

@@ -24,6 +24,17 @@ static int read_mode(char address[LIST_SIZE])
 	return mode[0];
 }
 
+/* Appends the name to the file TEST_RESOLVED, so that a test can wait for a background lookup. */
+static void log_resolved(const char *name)
+{
+	const char *path = getenv("TEST_RESOLVED");
+	FILE *f = path ? fopen(path, "ae") : NULL;
+	if (!f)
+		return;
+	(void)fprintf(f, "%s\n", name);
+	(void)fclose(f);
+}
+
 int getaddrinfo(const char *restrict node, const char *restrict service, const struct addrinfo *restrict hints,
                 struct addrinfo **restrict res)
 {
@@ -46,5 +57,6 @@ int getaddrinfo(const char *restrict node, const char *restrict service, const s
 		while (*res)
 			res = &(*res)->ai_next;
 	}
+	log_resolved(node);
 	return 0;
 }

@@ -7,7 +7,7 @@ import socket
 import threading
 import time
 
-Request = collections.namedtuple("Request", "method path headers connection")
+Request = collections.namedtuple("Request", "method path headers connection time")
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -30,7 +30,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        self.server.requests.append(Request(self.command, self.path, self.headers, self.number))
+        self.server.requests.append(Request(self.command, self.path, self.headers, self.number, time.monotonic()))
         getattr(self, "respond_" + self.server.mode)()
 
     do_POST = do_GET
@@ -91,8 +91,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.respond_frozen()
 
     def respond_slow_and_then_overloaded(self):
-        self.server.mode = "overloaded"
+        """The original request reuses the first connection. A repeat needs another, and may be handled earlier."""
+        if self.number > 0:
+            self.respond_overloaded()
+            return
         time.sleep(0.8)
+        while self.server.awaits_repeat and len(self.server.requests) < 2:
+            time.sleep(0.02)
         self.respond_ready()
 
     def respond_unauthenticated(self):
@@ -137,6 +142,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 class Mock(http.server.ThreadingHTTPServer):
     request_queue_size = 64
+    awaits_repeat = False
 
     def __init__(self, name, mode, host, port, tls):
         super().__init__((host, port), Handler)

@@ -9,6 +9,7 @@ A driver reads one command per line, and prints the name of the server that resp
 """
 import contextlib
 import os
+import pathlib
 import socket
 import ssl
 import subprocess
@@ -219,9 +220,11 @@ def reports_a_response_of_another_type_at_once(lab):
 def keeps_its_addresses_while_dns(lab, outage):
     a, b = lab.server("a", "closing"), lab.server("b")
     lab.resolve("up")
-    lab.start(f"a.test:{a.port}", f"b.test:{b.port}")
+    resolved = pathlib.Path(lab.resolver + ".log")
+    lab.start(f"a.test:{a.port}", f"b.test:{b.port}", TEST_RESOLVED=str(resolved))
     for _ in range(3):
         lab.reaches("a", attempts=1)
+    eventually("the background lookup", lambda: "b.test" in resolved.read_text())
     lab.resolve(outage)
     lab.reaches("a", attempts=1)
     a.mode = "not_ready"
@@ -330,6 +333,9 @@ def learns_loopback_only_from_loopback(lab):
     a, b, c = lab.server("a", host="192.0.2.1"), lab.server("b"), lab.server("c", host="192.0.2.1")
     lab.resolve("up")
     lab.start(a)
+    # The client resolves a name in the background, and knows only afterwards that it means loopback.
+    eventually("the name is rejected", lambda: not lab.learn(a, a, f"b.test:{b.port}", c))
+    assert lab.learn(a, a, c)
     assert not lab.learn(a, a, b, f"localhost:{b.port}", f"0.0.0.0:{b.port}", f"b.test:{b.port}", c)
     a.mode = "not_ready"
     lab.reaches("c", "beat")
@@ -338,12 +344,18 @@ def learns_loopback_only_from_loopback(lab):
 
 @situation("members", "slow")
 def prefers_a_configured_address(lab):
-    a, b, c = lab.server("a"), lab.server("b"), lab.server("c")
-    lab.start(a, b)
-    b.listed = [c.address]
-    lab.learn(a, c, a, b)
-    a.mode = "not_ready"
-    lab.reaches("b", "beat")
+    # A stall can use up b's head start, and then either server may win. No stall makes the probe of c early.
+    for _ in range(3):
+        a, b, c = lab.server("a"), lab.server("b"), lab.server("c")
+        lab.start(a, b)
+        b.listed = [c.address]
+        lab.learn(a, c, a, b)
+        a.mode, started = "not_ready", time.monotonic()
+        results = [lab.send("beat") for _ in range(2)]
+        assert all(request.time - started > 0.09 for request in c.requests), "b had no head start"
+        if "c" not in results:
+            break
+    assert "b" in results, results
 
 
 @situation("members")
@@ -397,7 +409,8 @@ def repeats_a_waiting_heartbeat(lab, learning):
 def waits_for_a_slow(lab, kind):
     command, is_listed, is_repeated = kind
     lab.start(a := lab.server("a"), VEENA_LEARN_SERVERS="off")
-    lab.learn(a, a if is_listed else lab.closed_port())
+    a.listed, a.awaits_repeat = [a.address if is_listed else lab.closed_port()], is_repeated
+    lab.reaches("a", "beat", attempts=1)  # The first heartbeat is never repeated, so no copy of it arrives late.
     a.requests.clear()
     a.mode = "slow_and_then_overloaded"
     lab.reaches("a", command, attempts=1)

@@ -72,6 +72,18 @@ describe("every client", function()
 	end
 end)
 
+describe("a worker whose server was rolled back", function()
+	for _, row in ipairs { "lua unknown_field", "go unknown_field", "python unknown_field", "lua held_back", "go held_back",
+		"python held_back", "lua bad_field" } do
+		local client, code = row:match("(%S+) (%S+)")
+		harness.case(("omits what is rejected with %s, in %s #extended"):format(code, client), { nodes = 0 }, function(c)
+			local log = c.dir .. "/rollback.log"
+			local pid = c:spawn { "/usr/bin/python3", "-B", "tests/connections/rollback.py", c.dir, client, code, out = log }
+			assert.equal(0, proc.wait(pid, 60000), harness.read(log))
+		end)
+	end
+end)
+
 describe("a server", function()
 	harness.case("closes the connection with a 503 only while it is not ready", { nodes = 2 }, function(c)
 		local leader, follower = c:leader(), c:follower()

@@ -1,5 +1,5 @@
 // The Go client under situations.py, which describes the commands. With a topic as its argument, it is a worker for
-// leases_spec.lua instead.
+// leases_spec.lua and rollback.py instead. A second argument makes it report the states of its shards.
 package main
 
 import (
@@ -51,7 +51,8 @@ func main() {
 		log.Fatal(err)
 	}
 	if len(os.Args) > 1 {
-		log.Fatal(worker.Run(context.Background(), worker.Config{Veena: config, Topics: os.Args[1:], Name: os.Args[1]}, work))
+		log.Fatal(worker.Run(context.Background(), worker.Config{Veena: config, Topics: os.Args[1:2], Name: os.Args[1],
+			ReportsRunning: len(os.Args) > 2}, work))
 	}
 	if proxy, err := url.Parse(os.Getenv("http_proxy")); err == nil && proxy.Host != "" {
 		config.HTTPClient = &http.Client{Transport: &http.Transport{Proxy: http.ProxyURL(proxy)}}

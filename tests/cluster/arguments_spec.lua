@@ -88,7 +88,9 @@ describe("an argument", function()
 			piped(1, "topics create u\n  " .. rest, "on a line of its own")
 		end
 		piped(1, 'topics.create("u")\n--dry-run  -- preview', "as a comment")
-		sh:exits(1, "printf 'topics create u\\n  --dry-run\\n' | veena repl", "on a line of its own")
+		-- The REPL checks only input that has arrived. Unlike bash's printf, cat sends both lines in one write.
+		sh:write("lines", "topics create u\n  --dry-run\n")
+		sh:exits(1, "cat lines | veena repl", "on a line of its own")
 		assert.equal(before, sh:ok("veena log"))
 
 		sh:write("script.lua", [=[

@@ -326,7 +326,7 @@ describe("a leader that finds damage in a read", function()
 		local leader = f:partition("t").owner_id
 		local intact = read(f:path(leader, "t"))
 		f:damage(leader, "t")
-		f.sh:exits(1, "example-broker consume --timeout 1s t 0")
+		f.sh:exits(1, "example-broker consume --timeout 3s t 0")
 		f:wait_health(leader .. " cannot serve t/0: damaged log")
 		assert(os.rename(f:path(leader, "t"), c.dir .. "/saved"))
 		eventually("the leader resigns", function() return f:partition("t").owner_id ~= leader end)

@@ -265,12 +265,12 @@ describe("the review of a scripted push", function()
 		node:patch("/v1/settings", { max_partitions = 4096 }, 200)
 		for i = 1, 8 do node:post("/v1/topics", { name = "large" .. i, partitions = 4096, replicas = 3 }, 201) end
 		local port = harness.proc.free_ports(1)[1]
-		c:spawn { "env", "BYTES_PER_S=700000", "lua5.4", "tests/cluster/relay.lua", tostring(port), tostring(node.http_port),
-			out = c.dir .. "/relay.log" }
+		c:spawn { "env", "BYTES_PER_S=700000", "CHUNK_BYTES=65536", "lua5.4", "tests/cluster/relay.lua", tostring(port),
+			tostring(node.http_port), out = c.dir .. "/relay.log" }
 		harness.eventually(10000, "the relay", function() return harness.http.request(port, "GET", "/healthz") end)
-		sh:write("p/liveness.lua", liveness 'name = "slow"')
+		sh:write("p/liveness.lua", liveness 'name = "flapping"')
 		local out = sh:ok(("%s p --url 127.0.0.1:%d"):format(PUSH, port), "liveness is at version 1")
-		assert.matches("took over 5 s to download.*IF SILENT.*drops the built%-in rule slow", out)
+		assert.matches("took over 5 s to download.*IF SILENT.*drops the built%-in rule flapping", out)
 	end)
 
 	harness.case("includes the random clusters", folder.options(), function(c)

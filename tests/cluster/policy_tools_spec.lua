@@ -125,7 +125,9 @@ describe("policy tools", function()
 		assert.matches("log: hello", veena("decisions " .. node:get("/v1/decisions?topic=t", 200).json.decisions[1].id))
 	end)
 
-	harness.case("keep a quota under parallel creates on all servers", { start = false }, function(c)
+	-- An election would fail the creates in flight, so a stall must not cause one.
+	harness.case("keep a quota under parallel creates on all servers",
+		{ start = false, flags = { "--election-ms", "2000" } }, function(c)
 		c:use_auth("secret")
 		c:start()
 		local leader = c:leader()

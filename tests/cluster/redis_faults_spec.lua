@@ -11,13 +11,17 @@ local function info(port, name)
 	return call(port, { "INFO" }):match("\n" .. name .. ":([^\r]*)")
 end
 
+-- Some callers must finish within a frozen agent's lease, so this looks up the primary again only after a failure.
 local function confirm(c, count, replicas)
+	local last_port
 	for _ = 1, count do
 		local value = tostring(#c.values + 1)
-		eventually(20000, "a confirmed write", function()
-			local added, counter, acks = call(port_of(c, redis.row(c).owner_id), { "SADD", "values", value },
-				{ "INCR", "__veena__" }, { "WAIT", replicas or 1, 500 })
-			return math.type(added) and math.type(counter) and acks >= (replicas or 1)
+		last_port = eventually(20000, "a confirmed write", function()
+			local port = last_port or port_of(c, redis.row(c).owner_id)
+			last_port = nil
+			local added, counter, acks = call(port, { "SADD", "values", value }, { "INCR", "__veena__" },
+				{ "WAIT", replicas or 1, 500 })
+			return math.type(added) and math.type(counter) and acks >= (replicas or 1) and port
 		end)
 		c.values[#c.values + 1] = value
 	end

@@ -1,6 +1,6 @@
 -- A loopback TCP relay that damages one message, or limits the bandwidth. It runs until it is killed.
 --
---   [BYTES_PER_S=N] lua5.4 relay.lua LISTEN_PORT TARGET_PORT [FROM TO]
+--   [BYTES_PER_S=N [CHUNK_BYTES=N]] lua5.4 relay.lua LISTEN_PORT TARGET_PORT [FROM TO]
 --
 -- Either port may be the path of a Unix socket, which crosses network namespaces.
 
@@ -22,6 +22,8 @@ end
 
 local server = listen(arg[1])
 local rate = tonumber(os.getenv("BYTES_PER_S") or "")
+-- A busy machine prolongs the sleep after each chunk, so a test that needs the whole rate asks for large chunks.
+local chunk_bytes = tonumber(os.getenv("CHUNK_BYTES") or "") or rate and 1400 or 65536
 local other_end, changed = {}, 0
 
 local function accept()
@@ -35,7 +37,7 @@ end
 
 local function pass_on(from, to)
 	from:settimeout(0)
-	local bytes, err, partial = from:receive(rate and 1400 or 65536)
+	local bytes, err, partial = from:receive(chunk_bytes)
 	bytes = bytes or partial
 	if rate then socket.sleep(#bytes / rate) end
 	if arg[3] and changed == 0 then bytes, changed = bytes:gsub(arg[3], arg[4], 1) end

@@ -90,7 +90,9 @@ describe("the REPL", function()
 			-- a list within a record is a table of its own
 			s:line("topic\"orders\"")
 			s:wait("\nPARTITION  STATE   LEADER")
+			s:prompt()
 			s:line("clear(")
+			s:wait("> clear(\n>>") -- The REPL ignores a Ctrl-C that arrives between two prompts.
 			s:interrupt()
 			-- what destroys is asked for
 			s:line("topic\"mail\":delete()")
@@ -105,6 +107,7 @@ describe("the REPL", function()
 			s:prompt()
 			assert.equal(2, c.nodes[1]:get("/v1/topics/jobs?consistency=strong", 200).json.partitions)
 			c.nodes[1]:delete("/v1/topics/jobs")
+			c:settle()
 			-- a node goes away: the next one answers
 			c.nodes[1]:stop()
 			s:line("#topics()")

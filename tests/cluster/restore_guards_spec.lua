@@ -242,6 +242,7 @@ describe("the rebalance", function()
 		site.sh:ok("veena --yes settings set pool_tag=tier")
 		assert.same({}, site.node:post("/v1/policies/rebalance/try", {}, 200).json.intents)
 		assert.equal(0, site:moving())
+		site.sh:ok("veena control pause rebalance test") -- Otherwise the controller could start the moves first.
 		site.sh:ok("veena moves set t/0 b2 && veena --yes recovery finish")
 		assert.equal(3, #site.node:post("/v1/policies/rebalance/try", {}, 200).json.intents)
 	end)

@@ -71,8 +71,11 @@ end
 function Screen:run(input, ms)
 	self:clear()
 	self:paste(input)
-	self:wait(input:match("[^\n\t]*$"):sub(-20))
-	local typed = self:text():gsub("\n+$", "")
+	-- The input is drawn line by line. The terminal wraps it and expands its tabs, so white space is ignored.
+	local typed = harness.eventually(8000, "the whole input", function()
+		local text = self:text():gsub("\n+$", "")
+		return text:gsub("%s", "") == ">" .. input:gsub("%s", "") and text, text
+	end)
 	self:keys("Enter")
 	self:prompt(ms)
 	return self:text():sub(#typed + 1):match("^\n*(.-)\n?>\n*$")

@@ -126,7 +126,7 @@ describe("veena worker", function()
 		assert.equal("job started\nrunner term\njob done\n", harness.read(c.log))
 	end)
 
-	for name, case in pairs { ["once the command has exited"] = { (POOL:gsub("until wait; do :; done", "wait")), "1h" },
+	for name, case in pairs { ["once the command has exited"] = { (POOL:gsub("' TERM", "; exit' TERM")), "1h" },
 		["shortly before SIGKILL"] = { POOL, "3s" } } do
 		local tag = name == "once the command has exited" and "" or " #extended"
 		harness.case("sends SIGTERM to the rest of the group with --term-main " .. name .. tag, OPTIONS, function(c)
@@ -141,7 +141,7 @@ describe("veena worker", function()
 
 	harness.case("sends SIGTERM to the jobs that a wrapped program leaves behind #extended", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 1 })
-		write(c.log .. ".sh", (RUNNER:gsub("until wait; do :; done", "wait; sleep 0.3")))
+		write(c.log .. ".sh", (RUNNER:gsub("' TERM", "; sleep 0.3; exit' TERM")))
 		local w = start(c, "a", WRAPPER, "--grace", "1h")
 		wait_for(c.log, "job started")
 		proc.kill(w.pid, proc.SIGTERM)

@@ -16,7 +16,9 @@ describe("veena worker", function()
 		set_up(c, 20, { partitions = 1 })
 		-- Every third of the first nine checks passes. The restarted command passes all.
 		local w = start_checked(c, JOB, "--live-check", ([[cd %s; echo "check $SHARD_NUMBER" >>work.log
-			case $(grep -c check work.log) in 1|2|4|5|7|8|10|11|12) exit 7; esac]]):format(c.dir))
+			case $(grep -c check work.log) in 1|2|4|5|7|8|10|11|12) exit 7; esac]]):format(c.dir),
+			-- The live checks must not begin before the current command has logged its pid.
+			"--ready-check", ("kill -0 $(sed -n 's/^pid //p' %s | tail -n 1)"):format(c.log))
 		local first, checks = wait_for(c.log, "^pid (%d+)\n(.-)pid ")
 		assert.equal(("check 0\n"):rep(12), checks)
 		assert.is_falsy(workers.is_running(first))
@@ -26,7 +28,8 @@ describe("veena worker", function()
 	harness.case("reports a hung check at once, and releases the shard only when it has ended", OPTIONS, function(c)
 		local n = set_up(c, 20, { partitions = 1 })
 		local a = start_checked(c, 'trap "" TERM; touch "$0.up"; until [ -e "$0.end" ]; do sleep 0.05; done; rm "$0.up"',
-			"--live-check", ('test -e %s.up && exec sleep 100'):format(c.log), "--live-timeout", "200ms", "--grace", "1h")
+			"--live-check", ('test -e %s.up && exec sleep 100'):format(c.log), "--live-timeout", "200ms", "--grace", "1h",
+			"--ready-check", ("test -e %s.up"):format(c.log))
 		assert.matches("the check did not finish; it has never passed", wait_for_route(n, "fault", "failed").fault_reason)
 		assert.matches("shard_failed", n:get("/v1/health").body)
 		local b = start(c, "b", JOB, "--ready-after", "0")

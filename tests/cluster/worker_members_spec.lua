@@ -54,8 +54,12 @@ describe("workers", function()
 	harness.case("are previewed in their own terms", NO_BROKERS, function(c)
 		local _, fleet, sh = begin(c, 4)
 		local hdd = fleet:add(JOBS, { disk = "hdd" }, { name = "hdd" })
-		fleet:add(JOBS, { disk = "ssd" }, { name = "ssd" })
+		local ssd = fleet:add(JOBS, { disk = "ssd" }, { name = "ssd" })
 		fleet:settle(4)
+		function sh.while_waiting() -- The previews together can outlast the leases.
+			hdd:beat()
+			ssd:beat()
+		end
 		for event, text in pairs { fail = "has failed", stop = "has stopped", restart = "is restarting",
 			drain = "is draining" } do
 			sh:ok(("veena simulate --%s disk=hdd"):format(event), hdd.id .. " " .. text)

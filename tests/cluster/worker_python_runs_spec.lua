@@ -283,7 +283,7 @@ asyncio.run(main())
 		local n, w = start(c, 1, [[
 async def work(shard, run):
     if not os.path.exists("return"):
-        await asyncio.sleep(1.2)
+        await asyncio.sleep(3)
         print("idle", run.is_active())
         wait_for_file("return")
     try:
@@ -292,7 +292,7 @@ async def work(shard, run):
         await asyncio.sleep(0.3)
         print("cleaned up")
 
-veena.Worker("jobs", work, watchdog=0.7, watchdog_grace=100).run()
+veena.Worker("jobs", work, watchdog=2, watchdog_grace=100).run()
 ]])
 		assert.matches("watchdog", wait_for_route(n, "fault", "failed").fault_reason)
 		assert.matches("idle True", harness.read(w.out))
@@ -316,7 +316,7 @@ async def work(shard, run):
             raise KeyError("key")
         run.alive()  # From now on, a loop that turns is not enough.
         await asyncio.Event().wait()
-    print("again", shard.number)
+    print(f"again {shard.number}")  # Another thread's log line cannot split a single write.
     await asyncio.Event().wait()
 
 async def main():

@@ -68,7 +68,7 @@ static const struct operation operations[SVC_OP_END] = {
 	BROKER(STATS_REPORT),
 
 	IRRELEVANT(SCHEMA_PUT, "changes only a schema; the servers scenario sends it"),
-	IRRELEVANT(LOSS_ACCEPT, "releases only the old logs of records that are lost; the drills send it"),
+	IRRELEVANT(LOSS_ACCEPT, "releases only the old logs of records that are lost; drills and repairs send it"),
 	IRRELEVANT(MEMBER_PORTS, "changes only the addresses that routes show"),
 	IRRELEVANT(MEMBER_FORGET, "applies only to a server that is not a member"),
 	IRRELEVANT(WORKER_REGISTER, WORKERS),

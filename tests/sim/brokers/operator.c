@@ -472,6 +472,10 @@ bool operator_repair(void)
 		/* The logs of 0.1.0 brokers cannot be compared. */
 		if (!a->held && !complete_replicas(a) && (a->replicas & ~m->modern))
 			operator_force_leader(fault_choose_broker(a->replicas), p);
+		/* Until a loss is accepted, the former brokers cannot supply the replicas that writes need. */
+		if (a->has_loss && !m->recovery && set_size(assigned_brokers(a)) < a->min_in_sync)
+			call_send(NULL, SVC_LOSS_ACCEPT, p, NULL, "{\"topic_id\":\"%s\"}",
+			          fleet.partitions[p].topic_id);
 	}
 	return policies_repair() && servers_repaired && !m->draining && !m->cordoned;
 }

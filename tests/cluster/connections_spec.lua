@@ -73,8 +73,8 @@ describe("every client", function()
 end)
 
 describe("a worker whose server was rolled back", function()
-	for _, row in ipairs { "lua unknown_field", "go unknown_field", "python unknown_field", "lua held_back", "go held_back",
-		"python held_back", "lua bad_field" } do
+	for _, row in ipairs { "lua unknown_field", "go unknown_field", "python unknown_field", "lua held_back",
+		"go held_back", "python held_back", "lua bad_field" } do
 		local client, code = row:match("(%S+) (%S+)")
 		harness.case(("omits what is rejected with %s, in %s #extended"):format(code, client), { nodes = 0 }, function(c)
 			local log = c.dir .. "/rollback.log"

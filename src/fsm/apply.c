@@ -22,6 +22,7 @@
 #include "base/mem.h"
 #include "fsm/changes/changes_internal.h"
 #include "fsm/members/members_internal.h"
+#include "fsm/policies/policies_internal.h"
 #include "fsm/remotes/remotes_internal.h"
 
 #define REFUSED_LATE ERR_REFUSED
@@ -227,6 +228,8 @@ static int apply_command(struct fsm *f, struct apply *a, const struct entry *ent
 	if (rc)
 		return rc;
 	rc = view.header.has_idem ? idem_judge(a, &view.header) : 0;
+	if (rc == 0 && !f->ignores_pauses)
+		rc = control_check_actor(a, view.header.actor);
 	a->entry = &view;
 	a->cause = NULL;
 	if (rc == 0)

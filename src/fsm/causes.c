@@ -124,14 +124,12 @@ static bool read_commands(struct apply *a, struct cmd_cause *out, bool *creates_
 
 static int read_agent(struct apply *a, bool is_placement, struct entry_cause *out)
 {
-	static const struct str policy = { "policy:", 7 };
 	const struct str actor = a->entry->header.actor;
 	struct fsm_cause *c = &out->cause;
 	struct cmd_cause given = { 0 };
 	enum policy_kind kind = POLICY_PLACEMENT;
 	const bool has_cause = read_commands(a, &given, &out->creates_topic);
-	const bool is_policy = str_starts(actor, policy) &&
-	                       policy_kind_find((struct str){ actor.p + policy.len, actor.len - policy.len }, &kind);
+	const bool is_policy = policy_kind_of_actor(actor, &kind);
 	const bool is_core = str_starts(actor, STR_LIT("core:")) || str_starts(actor, STR_LIT("control:"));
 	c->at = a->time_ms / 1000;
 	c->index = a->index;

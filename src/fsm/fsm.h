@@ -111,6 +111,7 @@
 	X(IS_WORKER, 97, "is_worker")                   /* hint.name = the worker; the command is for brokers */       \
 	X(NOT_SERVED, 98, "not_served")                 /* hint.name = the member that is no worker of the topic */    \
 	X(WORKER_LIMIT, 99, "worker_limit")                                                                            \
+	X(PAUSED, 101, "paused")              /* the policy was paused after it had decided */                         \
 	X(STALE_VERSION, 57, "stale_version") /* the assignment changed */                                             \
 	X(LEASE_ACTIVE, 58, "lease_active")   /* hint.name = the member that may still write */
 
@@ -140,6 +141,7 @@ struct fsm_options {
 	uint32_t max_entry_type; /* behave as a release that knows types up to this; 0 = all that this build knows */
 	size_t changes_bytes;    /* memory for the list of changes; 0 = 4 MiB; see fsm/changes/changes.h */
 	raft_index start_index;  /* scratch stores that hold nothing: everything up to here counts as applied */
+	bool ignores_pauses;     /* for previews, which also show what a paused policy would do */
 };
 
 /* Newest entry type this build can apply. Any thread. */

@@ -298,6 +298,7 @@ void times_restart(struct fsm_times *t); /* behind entries that were never appli
 struct fsm {
 	struct store *store;
 	uint32_t max_entry_type;
+	bool ignores_pauses;
 
 	/* apply thread */
 	struct fsm_state state; /* as committed */

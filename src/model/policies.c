@@ -29,6 +29,13 @@ bool policy_kind_find(struct str name, enum policy_kind *out)
 	return false;
 }
 
+bool policy_kind_of_actor(struct str actor, enum policy_kind *out)
+{
+	const struct str prefix = STR_LIT(POLICY_ACTOR_PREFIX);
+	return str_starts(actor, prefix) &&
+	       policy_kind_find((struct str){ actor.p + prefix.len, actor.len - prefix.len }, out);
+}
+
 bool rule_policy_module(struct str name)
 {
 	for (size_t i = 0; i < name.len; i++) {

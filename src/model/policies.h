@@ -46,6 +46,9 @@ extern const struct policy_kind_info policy_kinds[POLICY_KIND_COUNT];
 
 const char *policy_kind_name(enum policy_kind k); /* "placement" */
 bool policy_kind_find(struct str name, enum policy_kind *out);
+/* This and the kind's name are the actor of the entries that a policy decides. */
+#define POLICY_ACTOR_PREFIX "policy:"
+bool policy_kind_of_actor(struct str actor, enum policy_kind *out);
 
 #define POLICY_MODULES_MAX 32        /* of one version */
 #define POLICY_PARAMS_MAX 65536      /* bytes of JSON */

@@ -45,7 +45,8 @@ struct rig {
 	uint64_t time_ms;
 	uint32_t max_type; /* 0 = all */
 	struct fsm_reader reader;
-	struct err err; /* of the last fsm_apply */
+	struct err err;    /* of the last fsm_apply */
+	const char *actor; /* of the next entries; NULL is "tester" */
 };
 
 static UNUSED void rig_open(struct rig *r)
@@ -123,7 +124,7 @@ static UNUSED int rig_teardown(void **state)
 /* The next entry from a builder's commands; one slab count is the caller's. */
 static UNUSED struct entry rig_entry_of(struct rig *r, const struct entry_builder *b)
 {
-	const struct entry_header h = { .actor = S("tester"), .origin = S("n1") };
+	const struct entry_header h = { .actor = str_of(r->actor ? r->actor : "tester"), .origin = S("n1") };
 	struct slab *slab;
 	assert_int_equal(entry_builder_finish(b, &h, &slab, NULL), 0);
 	r->time_ms += 1000;

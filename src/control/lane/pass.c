@@ -51,7 +51,7 @@ bool pass_propose_for(struct passes *p, enum policy_kind kind, struct str goal, 
 	if (changes_partitions && (goal.len > 0 || cause.version != policy_active_version(ps, kind)) &&
 	    !node_held_back_by(&p->lane.lv.status, CMD_CAUSE))
 		entry_builder_add(b, CMD_CAUSE, &cause);
-	const char *actor = arena_printf(&p->lane.lv.arena, "policy:%s", policy_kind_name(kind));
+	const char *actor = arena_printf(&p->lane.lv.arena, POLICY_ACTOR_PREFIX "%s", policy_kind_name(kind));
 	return pass_propose_as(p, actor, kind, b, intents);
 }
 

@@ -171,6 +171,7 @@ void spec_open_store(lua_State *L, struct spec_cluster *c, struct spec_cluster *
 		.store = { .scratch = c->path, .map_bytes = 1u << 30 },
 		.start_index = applied,
 		.changes_bytes = 1u << 20,
+		.ignores_pauses = true,
 	};
 	if (fsm_open(&o, &c->fsm, &e) != 0)
 		luaL_error(L, "%s", e.msg);

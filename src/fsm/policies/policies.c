@@ -301,6 +301,21 @@ int fsm_get_pause(struct store_txn *txn, enum policy_kind kind, uint64_t now_ms,
 	return out->until_ms && out->until_ms <= (int64_t)now_ms ? ERR_NOTFOUND : show_deadline(txn, out);
 }
 
+int control_check_actor(struct apply *a, struct str actor)
+{
+	enum policy_kind kind;
+	struct control_pause pause;
+	if (!policy_kind_of_actor(actor, &kind) || format_of(a) < FSM_FORMAT_6)
+		return 0;
+	/* These two write during a pause too: failover serves handovers, and liveness clears outdated reasons. */
+	if (kind == POLICY_FAILOVER || kind == POLICY_LIVENESS)
+		return 0;
+	const int rc = fsm_get_pause(a->txn, kind, steady_time_of(a), a->arena, &pause);
+	if (rc == ERR_NOTFOUND)
+		return 0;
+	return rc ? rc : FSM_PAUSED;
+}
+
 int control_render(struct store_txn *txn, struct arena *arena, struct str kind, struct buf *out)
 {
 	struct json_writer w = { .out = out };

@@ -12,4 +12,7 @@ fsm_command_fn fsm_policy_push, fsm_policy_return, fsm_control_pause, fsm_policy
 MUST_CHECK int policies_render(struct store_txn *txn, struct arena *arena, enum policy_kind kind, struct buf *out);
 MUST_CHECK int control_render(struct store_txn *txn, struct arena *arena, struct str kind, struct buf *out);
 
+/* Returns FSM_PAUSED if the entry comes from a policy that has been paused since it decided. */
+MUST_CHECK int control_check_actor(struct apply *a, struct str actor);
+
 #endif /* FSM_POLICIES_POLICIES_INTERNAL_H */

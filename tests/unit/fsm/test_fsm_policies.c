@@ -163,6 +163,72 @@ static void test_kinds_are_paused(void **state)
 	assert_int_equal(set_pause(r, "drain", true, -1), FSM_INVALID);
 }
 
+#define TOPIC_ID "0123456789abcdef"
+
+static void create_movable_partition(struct rig *r)
+{
+	assert_int_equal(do_join(r, "a", 100), 0);
+	assert_int_equal(do_join(r, "b", 100), 0);
+	assert_int_equal(do_create(r, "orders", TOPIC_ID, 1), 0);
+	assert_int_equal(do_place(r, "orders", TOPIC_ID, 0, "a"), 0);
+}
+
+/* Returns the refusal of a move by this actor, and aborts the move if it has started. */
+static int try_move_as(struct rig *r, const char *actor)
+{
+	const struct cmd_move_target move = { S("orders"), 0, S("b") };
+	struct entry_builder b;
+	uint64_t moves;
+	entry_builder_init(&b);
+	entry_builder_add(&b, CMD_MOVE_TARGET, &move);
+	r->actor = actor;
+	const int refusal = rig_run(r, &b).refusal;
+	r->actor = NULL;
+	assert_int_equal(fsm_count_moves(rig_read(r), &moves), 0);
+	assert_int_equal(moves, refusal ? 0 : 1);
+	if (moves)
+		assert_int_equal(rig_do(r, CMD_MOVE_ABORT, &move), 0);
+	return refusal;
+}
+
+static void test_a_pause_refuses_what_was_decided_before_it(void **state)
+{
+	struct rig *r = *state;
+	static const char *const actors[] = { "policy:rebalance", "policy:placement", "policy:drain" };
+	rig_migrate(r);
+	create_movable_partition(r);
+	for (size_t i = 0; i < ARRAY_LEN(actors); i++) {
+		const char *kind = strchr(actors[i], ':') + 1;
+		assert_int_equal(set_pause(r, kind, true, 0), 0);
+		for (size_t k = 0; k < ARRAY_LEN(actors); k++)
+			assert_int_equal(try_move_as(r, actors[k]), k == i ? FSM_PAUSED : 0);
+		assert_int_equal(try_move_as(r, "ann"), 0);
+		assert_int_equal(set_pause(r, kind, false, 0), 0);
+		assert_int_equal(try_move_as(r, actors[i]), 0);
+	}
+
+	assert_int_equal(set_pause(r, "rebalance", true, 60), 0);
+	assert_int_equal(try_move_as(r, "policy:rebalance"), FSM_PAUSED);
+	r->time_ms += 60000;
+	assert_int_equal(try_move_as(r, "policy:rebalance"), 0);
+
+	assert_int_equal(set_pause(r, "failover", true, 0), 0);
+	assert_int_equal(set_pause(r, "liveness", true, 0), 0);
+	assert_int_equal(try_move_as(r, "policy:failover"), 0);
+	assert_int_equal(try_move_as(r, "policy:liveness"), 0);
+}
+
+/* A server of 0.5.0 applies the same log, and must reach the same state. */
+static void test_a_pause_refuses_nothing_before_format_6(void **state)
+{
+	struct rig *r = *state;
+	r->max_type = fsm_formats[FSM_FORMAT_5].last_type;
+	rig_migrate(r);
+	create_movable_partition(r);
+	assert_int_equal(set_pause(r, "rebalance", true, 0), 0);
+	assert_int_equal(try_move_as(r, "policy:rebalance"), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -171,6 +237,8 @@ int main(void)
 		CASE(test_older_ones_come_back_as_new_versions),
 		CASE(test_the_newest_are_kept),
 		CASE(test_kinds_are_paused),
+		CASE(test_a_pause_refuses_what_was_decided_before_it),
+		CASE(test_a_pause_refuses_nothing_before_format_6),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -47,6 +47,13 @@ describe("the rebalance", function()
     assert.equal("balanced", reason)
   end)
 
+  it("does not count a move that it has put off as in flight", function()
+    local c = holding{ a = 60, b = 0, c = 0 }
+    local started = plan(c)
+    c = c:apply(started)
+    assert.same({ {}, #started .. " moves are in flight" }, { plan(c) })
+  end)
+
   it("moves only what is needed, lowest partitions first, and says why", function()
     local intents = plan(holding{ a = 4, b = 4, c = 0 })
     assert.equal(2, #intents)

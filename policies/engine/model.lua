@@ -45,6 +45,7 @@ function model.add_details(plan, is_rebalance)
   plan.topics, plan.partitions, plan.read, plan.holders, plan.intents = {}, {}, {}, {}, {}
   plan.spent, plan.slots, plan.position, plan.mean_bytes = 0, 0, 1, 0
   plan.by_id, plan.bytes, plan.moving, plan.obstacles, plan.led = by_id, 0, 0, {}, {}
+  plan.deferred_moves = 0 -- They count as moving, but have not started.
   plan.seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34
   if is_rebalance then
     local overview = cluster:overview()
@@ -443,7 +444,7 @@ end
 -- A move of a saturated member is counted but left for a later pass, because another target would be a worse choice.
 local function start_or_defer(plan, p, from, to, reason, is_deferred)
   if is_deferred then
-    p.busy, plan.has_deferred = true, true
+    p.busy, plan.has_deferred, plan.deferred_moves = true, true, plan.deferred_moves + 1
     plan.slots = plan.slots + (plan.goal.urgent and 1 or 0) -- Other urgent moves may use the slot.
   else
     model.emit(plan, p, { from = p.record.replicas and from and from.id, to = to.id, reason = reason })

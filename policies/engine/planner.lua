@@ -173,7 +173,7 @@ local function explain(plan, unexamined)
   elseif plan.awaited and plan.moving == 0 then
     return "waiting: " .. plan.awaited
   elseif plan.moving > 0 or plan.slots <= 0 then
-    return ("%d moves are in flight"):format(plan.moving)
+    return ("%d moves are in flight"):format(plan.moving - plan.deferred_moves)
   elseif #plan.eligible == 0 then
     return "no member can take partitions"
   elseif plan.settling then

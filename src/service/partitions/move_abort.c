@@ -139,7 +139,7 @@ static enum svc_verdict abort_all_check(struct svc_task *t, struct store_txn *tx
 {
 	struct abort_write *w = t->data;
 
-	RETURN_UNLESS_OK(svc_aborts_add(t, txn, NULL, &w->moves, a, rc));
+	RETURN_UNLESS_OK(svc_aborts_add(t, txn, svc_move_is_abortable, &w->moves, a, rc));
 	/* If the only moves are those of replicas, which older servers cannot abort, the request fails. */
 	if (svc_write_is_empty(t) && w->moves.more)
 		return svc_write_require_entry(t, CMD_MOVE_CANCEL, a);

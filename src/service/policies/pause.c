@@ -52,8 +52,24 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 
 	RETURN_UNLESS_OK(svc_write_add(t, txn, CMD_CONTROL_PAUSE, &cmd, a, rc));
 	if (b->abort_moves.value)
-		return svc_aborts_add(t, txn, NULL, &w->aborted, a, rc);
+		return svc_aborts_add(t, txn, svc_move_is_abortable, &w->aborted, a, rc);
 	return SVC_VERDICT_OK;
+}
+
+/* A move can reach the log between the check and the pause. */
+static bool may_have_missed_a_move(struct svc_task *t)
+{
+	struct store_txn *txn;
+	struct fsm_moves moves;
+	struct err e;
+
+	if (fsm_read(&t->svc->reader, &txn, &e) != 0 ||
+	    fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &t->arena, &moves) != 0)
+		return true;
+	for (size_t i = 0; i < moves.count; i++)
+		if (svc_move_is_abortable(t, txn, &moves.items[i]))
+			return true;
+	return false;
 }
 
 static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
@@ -66,7 +82,8 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 	json_field_bool(&w, "paused", t->rq.op == SVC_CONTROL_PAUSE);
 	if (sw->body.abort_moves.value) {
 		json_field_u64(&w, "aborted", sw->aborted.count);
-		json_field_bool(&w, "more", sw->aborted.more);
+		json_field_bool(&w, "more",
+		                sw->aborted.more || (index != SVC_INDEX_PLANNED && may_have_missed_a_move(t)));
 	}
 	json_end_object(&w);
 	svc_answer_json(a, 200);

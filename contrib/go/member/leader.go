@@ -22,6 +22,7 @@ type leadership struct {
 	session   string
 	stamp     Stamp
 	start     int64
+	startedAt time.Duration
 	lease     *atomic.Int64 // the broker's deadline
 	contacts  *contacts
 	counters  *counters
@@ -57,7 +58,7 @@ func (m *Member) newLeader(ctx context.Context, a assignment, end int64, session
 	return &Leader{leadership: &leadership{partition: a.Partition, stamp: Stamp{a.LogEpoch, id, a.Replicas == nil},
 		start: end, lease: &m.lease, contacts: &m.contacts, counters: &m.counters, damage: &m.damage, done: ctx.Done(),
 		attention: newSignal(), writing: make(chan struct{}, 1), changed: make(chan struct{}),
-		replicas: replicas, pauses: &m.pauses,
+		replicas: replicas, pauses: &m.pauses, startedAt: clock(),
 		frozenFor: a.MoveID, frozenAt: clock()}} // The previous process may have promised a freeze.
 }
 
@@ -165,7 +166,8 @@ func (l *Leader) appendRecords(ctx context.Context, write func() (int64, error))
 		} else if err == nil && l.lostData {
 			err = ErrNotLeader
 		} else if err == nil {
-			l.writingSince = now - l.pauses.justEnded(now)
+			// During a pause that preceded this leadership, the writes went to another broker.
+			l.writingSince = atLeast(now-l.pauses.justEnded(now), l.startedAt)
 		}
 	})
 	if err != nil {

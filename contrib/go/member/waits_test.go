@@ -1,6 +1,7 @@
 package member
 
 import (
+	"context"
 	"reflect"
 	"testing"
 	"time"
@@ -79,4 +80,22 @@ func TestWriteAfterAPauseCountsThePause(t *testing.T) {
 	p.tick(12 * time.Second)
 	check(12*time.Second+queueTime/2, 2*time.Second)
 	check(12*time.Second+queueTime, 0)
+}
+
+func TestWriteCountsOnlyAPauseWithinItsLeadership(t *testing.T) {
+	const pause = time.Minute
+	for _, ledDuringPause := range []bool{true, false} {
+		f := NewFake("b1")
+		f.Member.pauses.tick(clock() - pause)
+		l := f.Lead(Partition{Topic: "t"}, 0)
+		if ledDuringPause {
+			l.startedAt -= 2 * pause
+		}
+		if _, err := l.Write(context.Background(), func() (int64, error) { return 1, nil }); err != nil {
+			t.Fatal(err)
+		}
+		if counted := l.replicas.writeTime >= pause; counted != ledDuringPause {
+			t.Errorf("led during the pause: %v, but the write took %v", ledDuringPause, l.replicas.writeTime)
+		}
+	}
 }

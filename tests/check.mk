@@ -38,10 +38,15 @@ CHECK_SPECS := $(filter-out $(FULL_ONLY_SPECS) $(EXTENDED_SPECS),$(CLUSTER_SPECS
 # In the other specs, such cases and the long ones have the tag `extended`.
 TAGGED_SPECS := $(shell grep -l '#extended' $(CHECK_SPECS))
 
-# These start first, so that none of them runs alone at the end. Those that compute alternate with those that wait.
-LONG_SPECS := $(patsubst %,tests/cluster/%_spec.lua,policy_folder redis_routine docs disks layout worker_members \
-	policy_pipeline recovery conformance worker_command connections redis_operations command redis liveness_policy \
-	differential users membership arguments shard_runs)
+# These specs compute for a third of their time or more, so fewer of them run at once. The longest come first.
+BUSY_SPECS := $(patsubst %,tests/cluster/%_spec.lua,policy_folder policy_pipeline conformance layout connections users \
+	worker_python watch start topics arguments upgrade machine_failure crash simulate control chaos snapshot contrib \
+	identity kafka_plans member_steps strong replication space tls compaction strike habits policy_tools scale)
+WAITING_SPECS := $(filter-out $(BUSY_SPECS),$(CHECK_SPECS))
+# These start first, so that none of them runs alone at the end.
+LONG_SPECS := $(patsubst %,tests/cluster/%_spec.lua,redis_routine docs disks worker_members recovery worker_command \
+	redis_operations command redis liveness_policy differential membership shard_runs worker_liveness \
+	worker_python_runs worker_readiness worker_reload stateless warnings supervision template)
 LONG_TAGGED_SPECS := $(patsubst %,tests/cluster/%_spec.lua,redis_faults policy_pipeline liveness_policy policy_review \
 	differential policy_folder disks conformance release author recovery policy_tools)
 # The list $2, starting with the words that match the patterns $1, in their order.
@@ -54,8 +59,8 @@ WAITING_JOBS = $(shell expr $(JOBS) + 2)
 responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 
 # `make test` leaves the long property tests to `make check`. Each of these takes several seconds.
-SLOW_UNITS := $(addprefix %/test_,wal_disk control_agreement control_compat raft_timing http_forward http_limits \
-	net_peers node_membership node_images node_cluster fsm_slots fsm_reader)
+SLOW_UNITS := $(addprefix %/test_,net_peers wal_disk control_agreement control_compat raft_timing http_forward \
+	http_limits node_membership node_images node_cluster fsm_slots fsm_reader)
 QUICK_UNITS := $(filter-out $(SLOW_UNITS),$(CHECK_UNITS))
 WITHOUT_SLOW_SPECS := $(addprefix --exclude-pattern=,^check_spec ^balancer ^hostile) --filter-out=checker \
 	--exclude-tags=extended
@@ -86,17 +91,24 @@ $(call unit_lines,unit-tsan,$(TSAN_UNITS),$(NO_ASLR))
 $(foreach f,$(FUZZERS),counts 300 fuzz-corpus/$f $(B)/asan/fuzz/$f tests/fuzz/corpus/$(f:fuzz_%=%)$(newline))
 endef
 
-# Unit tests can saturate the disk, which makes a Raft leader step down. So they wait for the cluster specs to end.
+# These keep their data in memory and have no deadlines, so they run beside the clusters. The other unit tests can
+# saturate the disk, which makes a Raft leader step down, or need a responsive machine.
+BACKGROUND_UNITS := $(filter-out $(addprefix %/test_fsm_,changes load reader), \
+	$(filter $(addprefix $(B)/release/unit/test_,wal_disk fsm_% raft_% model_%),$(CHECK_UNITS)))
+
 define plan_check
 jobs 1
-$(call spec_line,900,short,--exclude-tags=extended)
+counts 300 limp/short $(limp_short)
 exit 900 go/plain $(MAKE) B=$(B) go-test-plain
 $(tools_line)
-counts 300 limp/short $(limp_short)
+$(call spec_line,900,short,--exclude-tags=extended)
+$(call unit_lines,unit,$(BACKGROUND_UNITS))
+jobs $(JOBS)
+$(call cluster_lines,400,short,$(BUSY_SPECS),--exclude-tags=extended)
 jobs $(WAITING_JOBS)
-$(call cluster_lines,400,short,$(call starting_with,$(LONG_SPECS),$(CHECK_SPECS)),--exclude-tags=extended)
+$(call cluster_lines,400,short,$(call starting_with,$(LONG_SPECS),$(WAITING_SPECS)),--exclude-tags=extended)
 wait $(BUSY_JOBS)
-$(call unit_lines,unit,$(call starting_with,$(SLOW_UNITS),$(CHECK_UNITS)))
+$(call unit_lines,unit,$(call starting_with,$(SLOW_UNITS),$(filter-out $(BACKGROUND_UNITS),$(CHECK_UNITS))))
 endef
 
 define plan_check-extended

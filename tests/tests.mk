@@ -115,8 +115,9 @@ TOOL_SPECS := $(sort $(wildcard tests/*_spec.lua tests/lint/*_spec.lua))
 $(B)/release/lib/proc.so: $(B)/release/tests/cluster/proc.o
 	@mkdir -p $(@D)
 	$(Q)$(call linker,release) -shared -o $@ $<
-# Preloaded libraries: a cut network, a hanging or failing disk; a mock resolver; a child that stops before exec.
-PRELOADS := $(patsubst %,$(B)/release/lib/%.so,faults resolver frozen_fork)
+# Preloaded libraries: a cut network, a hanging or failing disk; a mock resolver; a child that stops before exec;
+# cheap password hashes.
+PRELOADS := $(patsubst %,$(B)/release/lib/%.so,faults resolver frozen_fork cheap_hashes)
 $(PRELOADS): $(B)/release/lib/%.so: $(B)/release/tests/cluster/%.o
 	@mkdir -p $(@D)
 	$(Q)$(call linker,release) -shared -o $@ $< -ldl

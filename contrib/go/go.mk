@@ -17,6 +17,9 @@ $(B)/broken-broker: $(GO_FILES) $(wildcard tests/conformance/*) tests/limp/hooks
 	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=0 go build -overlay $(call quote,$(abspath $(B)/broken/overlay.json)) \
 		-o $(call quote,$(abspath $@)) ./cmd/example-broker
 
+# With an empty cache, Go builds that run side by side would each compile the standard library.
+$(B)/broken-broker $(B)/connections-driver $(B)/limp: | $(B)/example-broker
+
 check-build check-extended-build $(if $(findstring conformance,$(or $(SPEC),conformance)),cluster): $(B)/example-broker \
 	$(B)/broken-broker
 chaos $(if $(strip $(foreach name,runbook docs disks machine,$(findstring $(name),$(SPEC)))),cluster): $(B)/example-broker

@@ -89,6 +89,10 @@ function Node:argv(extra)
 	return argv
 end
 
+-- Benchmarks and `make faults` hash passwords at the real cost. A sanitizer's library must be the first to load.
+local CHEAP_HASHES = package.loaded.busted and not FULL and not VEENAD:find("san/veenad$")
+	and package.searchpath("cheap_hashes", package.cpath)
+
 function Node:start(extra)
 	assert(not self.pid, self.id .. " runs already")
 	local argv = { table.unpack(self.under or {}) }
@@ -98,6 +102,8 @@ function Node:start(extra)
 	if self.fault_path then
 		local library = assert(package.searchpath("faults", package.cpath))
 		argv.env = { "LD_PRELOAD=" .. library, "TEST_FAULTS=" .. self.fault_path }
+	elseif CHEAP_HASHES and not (self.env or self.under or self.cluster.real_hashes) then
+		argv.env = { "LD_PRELOAD=" .. CHEAP_HASHES }
 	end
 	self.pid = assert(proc.spawn(argv))
 	return self
@@ -293,12 +299,12 @@ end
 -- options: nodes (count, default 3), joiners (further nodes that are started by the test and come in by --join), flags
 -- (list for every node), faults (true: Node:faults works), alone (true: --bootstrap instead of --peers), dir (where its
 -- folder is made), disk (true: on a real disk), auth (the password of admin: clients must say who they are), tls (true:
--- certificates for clients and between nodes).
+-- certificates for clients and between nodes), real_hashes (true: passwords are hashed at the real cost).
 function harness.new(options)
 	local members = options.nodes or 3
 	local count = members + (options.joiners or 0)
 	local ports = proc.free_ports(2 * count)
-	local c = setmetatable({ nodes = {}, flags = options.flags, extra_pids = {},
+	local c = setmetatable({ nodes = {}, flags = options.flags, extra_pids = {}, real_hashes = options.real_hashes,
 		dir = assert(proc.mkdtemp(parent_dir(options) .. "/veena-cluster-")) }, Cluster)
 	local peers = {}
 	for i = 1, count do

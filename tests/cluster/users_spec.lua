@@ -12,7 +12,7 @@ local as = harness.as
 local ADMIN = "s3cret of the test"
 local NOBODY = { Authorization = false }
 local THREE = { nodes = 3, auth = ADMIN }
-local ONE = { nodes = 1, alone = true, auth = ADMIN }
+local ONE = { nodes = 1, alone = true, auth = ADMIN, real_hashes = true }
 local ONE_STOPPED = { nodes = 1, alone = true, start = false }
 
 local function make_user(node, name, password, ...)

@@ -4,7 +4,6 @@ local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local conditions = require "veena.conditions"
-local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
 local term = require "veena.term"
@@ -63,7 +62,7 @@ local function wait_for_brokers(c)
 end
 
 local function request(c, choice, accept_data_loss, query)
-  local path = ("/v1/topics/%s/partitions/%d/elect"):format(http.escape(choice.topic), choice.partition)
+  local path = client.topic_path(choice.topic, "partitions", choice.partition, "elect")
   return c:call("POST", client.path(path, query), { topic_id = choice.topic_id, accept_data_loss = accept_data_loss })
 end
 

@@ -80,7 +80,7 @@ local function run_set(c, call)
   if call.options.pin or call.options.unpin then
     body.pin = call.options.pin or false
   end
-  local path = ("/v1/topics/%s/partitions/%s/move"):format(http.escape(topic), partition)
+  local path = client.topic_path(topic, "partitions", partition, "move")
   ask(c, call, "POST", path, body, ("moving %s to %s"):format(call.args[1], target), function(a)
     print(("%s %s%s"):format(call.args[1], describe_assignment(a), a.pinned and ", pinned" or ""))
   end)

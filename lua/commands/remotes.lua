@@ -38,7 +38,7 @@ local function remote_path(name, what)
 end
 
 local function child_path(call, what)
-  return ("/v1/topics/%s/children/%s/%s"):format(http.escape(call.args[1]), http.escape(call.args[2]), what)
+  return client.topic_path(call.args[1], "children", http.escape(call.args[2]), what)
 end
 
 local function read_file(option, path)

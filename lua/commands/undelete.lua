@@ -6,7 +6,6 @@ local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local dry_run = require "veena.commands.dry_run"
 local dump = require "veena.commands.dump"
-local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
 local term = require "veena.term"
@@ -32,7 +31,7 @@ end
 
 ---@return string? id
 local function find_current_id(c, name)
-  local response = c:send("GET", ("/v1/topics/%s?consistency=strong"):format(http.escape(name)))
+  local response = c:send("GET", client.topic_path(name) .. "?consistency=strong")
   if response.status == 200 then
     return json.decode(response.body).id
   elseif response.status ~= 404 then
@@ -184,7 +183,7 @@ local function adopt_with_file(c, call, body, steps)
 end
 
 local function describe_kept_settings(c, name)
-  local topic = c:call("GET", ("/v1/topics/%s?consistency=strong"):format(http.escape(name)))
+  local topic = c:call("GET", client.topic_path(name) .. "?consistency=strong")
   local retention = topic.retention_ms > 0 and ("%d ms"):format(topic.retention_ms) or "forever"
   return ("%s keeps the settings of the topic that had its name; once the hold is lifted, its retention (%s) also "
     .. "applies to the old records"):format(name, retention)

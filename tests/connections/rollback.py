@@ -7,7 +7,6 @@ import os
 import signal
 import subprocess
 import sys
-import threading
 
 from mock import Handler, Mock
 from situations import DRIVERS, HERE, VEENA, eventually
@@ -28,7 +27,7 @@ RESPONSE = {"id": "w", "session": "1", "version": 1, "heartbeat_ms": 50, "lease_
 
 class WorkerHandler(Handler):
     def do_GET(self):
-        threading.Event().wait()
+        self.respond_frozen()
 
     def do_POST(self):
         body, mock = json.loads(self.rfile.read(int(self.headers["Content-Length"]))), self.server

@@ -243,8 +243,7 @@ static bool restore_health(void)
 			call_send(NULL, SVC_MEMBER_PATCH, -1, NULL, "{\"placeable\":true}")->request.member_id =
 			    str_of(fleet.brokers[i].name);
 	if (subject()->has_loss && one_in(8))
-		call_send(NULL, SVC_LOSS_ACCEPT, subject_partition(), NULL, "{\"topic_id\":\"%s\"}",
-		          fleet.partitions[subject_partition()].topic_id);
+		operator_accept_loss(subject_partition());
 	if (!is_healthy() && one_in(8))
 		call_send(NULL, SVC_TOPIC_ALTER, subject_partition(), NULL,
 		          "{\"replicas\":3,\"min_in_sync\":2,\"unclean\":false,\"write_without_lease\":false}");

@@ -475,6 +475,7 @@ fault_fn operator_create_topic, operator_alter_topic, operator_delete_topic, ope
     operator_declare_lost, operator_admit, operator_set_server, operator_remove_server, operator_transfer_leadership,
     operator_change_settings, operator_adopt, operator_choose_log, operator_release, operator_finish, operator_hold;
 void operator_hand_over(struct broker *b, int p); /* without accepting a loss */
+void operator_accept_loss(int p);
 void operator_set_timeouts(int failover_s, int dead_s, int stall_s);
 void operator_create(int topic);
 void operator_recover(void);

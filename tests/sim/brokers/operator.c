@@ -195,6 +195,11 @@ void operator_elect(struct broker *b, int p)
 	elect(p, draw_acceptance());
 }
 
+void operator_accept_loss(int p)
+{
+	call_send(NULL, SVC_LOSS_ACCEPT, p, NULL, "{\"topic_id\":\"%s\"}", fleet.partitions[p].topic_id);
+}
+
 void operator_force_leader(struct broker *b, int p)
 {
 	if (one_in(2))
@@ -474,8 +479,7 @@ bool operator_repair(void)
 			operator_force_leader(fault_choose_broker(a->replicas), p);
 		/* Until a loss is accepted, the former brokers cannot supply the replicas that writes need. */
 		if (a->has_loss && !m->recovery && set_size(assigned_brokers(a)) < a->min_in_sync)
-			call_send(NULL, SVC_LOSS_ACCEPT, p, NULL, "{\"topic_id\":\"%s\"}",
-			          fleet.partitions[p].topic_id);
+			operator_accept_loss(p);
 	}
 	return policies_repair() && servers_repaired && !m->draining && !m->cordoned;
 }

@@ -544,7 +544,7 @@ return {
 		kind = "The kind of policy",
 		paused = "Whether it is paused now",
 		aborted = "How many moves were aborted",
-		more = "Whether moves remain, so that the request must be repeated",
+		more = "Whether moves remain that another request could abort",
 	},
 	settings = SETTINGS,
 	settings_patch = SETTINGS,

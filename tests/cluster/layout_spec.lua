@@ -304,16 +304,19 @@ describe("the layout", function()
 			node.program = release.pre_layout_tree .. "/build/veenad"
 			c:start()
 			register(c, "a1 a2 b1 b2")
+			sh("veena control pause rebalance test") -- A move in flight is no longer part of the plan.
 			sh(command .. " && veena topics create t --partitions 16 --replicas 2")
+			local function plan() return c:leader():post("/v1/policies/rebalance/try", "{}", 200).json.intents end
+			local is_edited, old_plan = name ~= "an override", plan()
+			assert.equal(is_edited, #old_plan > 0) -- After an edit, the rebalance still separates racks.
 			node:stop()
 			node.program = nil
 			node:start()
-			assert.same({}, c:leader():post("/v1/policies/rebalance/try", "{}", 200).json.intents)
-			local is_edited = name ~= "an override"
+			assert.same(old_plan, plan())
 			assert.same({ is_edited and "rack" or "zone", is_edited },
 				{ setting(c, "site_tag"), notice(c, "placement_only") ~= nil })
 			harness.eventually(10000, "the migration", function() return node:status().database.format == harness.FORMAT end)
-			sh("veena control pause rebalance test && veena topics create kept --partitions 16 --replicas 2")
+			sh("veena topics create kept --partitions 16 --replicas 2")
 			assert.is_false(shares_zone(c, "kept"))
 			if name == "a replaced source" then
 				assert.matches("only placement follows the site_tag", sh("veena policy push placement edited.lua"))

@@ -329,23 +329,24 @@ static bool declared_by_record(const struct walk *k, uint32_t seed)
 
 static bool has_bytes_behind(const struct walk *k)
 {
-	for (size_t at = k->at; at < k->size; at++) {
-		if (k->f->bytes[at])
-			return true;
-	}
-	return false;
+	if (k->at >= k->size)
+		return false;
+	/* The bytes are all zero if the first one is, and each equals the next. */
+	const uint8_t *rest = k->f->bytes + k->at;
+	return rest[0] != 0 || memcmp(rest, rest + 1, k->size - k->at - 1) != 0;
 }
 
 static int judge_end(struct walk *k, const struct wal_header *h, struct err *e)
 {
 	const char *witness = NULL;
-	if (declared_by_record(k, h->seed))
+	const bool has_tail = has_bytes_behind(k);
+	if (has_tail && declared_by_record(k, h->seed))
 		witness = "a later record shows that it was durable";
 	else if (wal_pos_is_above(k->slots.durable, k->w->end))
 		witness = "the slots of term and vote show that it was durable";
 	if (witness && !SIM_FAULT("damage-cut-off"))
 		return damaged(k, k->w->end.segment, k->at, k->w->live.last_index + 1, witness, e);
-	if (has_bytes_behind(k))
+	if (has_tail)
 		k->f->dropped_index = torn_index(k);
 	return 0;
 }

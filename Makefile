@@ -160,7 +160,7 @@ run: deps-run ## Install dependencies, build, and start a single node
 
 # ---- generated sources ----
 
-GEN := bytecode embed version
+GEN := bytecode embed modules version
 EMBEDDED := $(filter lua/%.lua policies/%.lua contrib/openapi.yaml $(addprefix src/http/web/%.,html css js svg),$(FILES))
 
 # A removed file must leave embed.c too, hence the list.
@@ -170,6 +170,10 @@ $(B)/gen/embed.c: src/base/embed.lua $(EMBEDDED) $(B)/gen/embed.list $(B)/gen/co
 COMPILED := $(filter-out lua/spec/% lua/policy/types/%,$(filter lua/%.lua,$(FILES)))
 $(B)/gen/bytecode.c: src/base/embed.lua $(COMPILED) $(B)/gen/embed.list
 	$(Q)$(LUA) src/base/embed.lua --bytecode $(COMPILED) >$@
+# A module is found by its name, which for the short init.lua is not its path.
+POLICY_MODULES := $(filter-out %/init.lua,$(filter policies/engine/%.lua policies/rules/%.lua,$(FILES)))
+$(B)/gen/modules.c: src/base/embed.lua $(POLICY_MODULES) $(B)/gen/embed.list
+	$(Q)$(LUA) src/base/embed.lua --modules $(POLICY_MODULES) >$@
 # Both files are empty without CodeMirror. Installed files have old dates, so only a comparison detects a change.
 CODEMIRROR_js := lib/codemirror.js mode/lua/lua.js addon/edit/matchbrackets.js
 CODEMIRROR_css := lib/codemirror.css

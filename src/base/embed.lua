@@ -1,6 +1,7 @@
 -- Writes to standard output the C source behind base/embed.h: each file named as argument, as bytes.
 -- An argument NAME=PATH embeds a file under another name.
 -- With --bytecode as the first argument, it writes the table `embedded_bytecode` instead: each Lua file, compiled.
+-- With --modules, it writes `embedded_modules`: the same, under the chunk names that the policy sandbox would give.
 -- One string literal for each line of input keeps the output readable in a debugger and in a diff.
 
 local function literal(line)
@@ -10,7 +11,19 @@ local function literal(line)
 	end) .. '"'
 end
 
-local is_bytecode = arg[1] == "--bytecode" and table.remove(arg, 1)
+-- The loader marks a chunk of API 2 with "@". A file without the plain header of that API is left to the loader.
+local function module_chunk(path, text)
+	if not text:find("^%-%-!veena 2\r?\n") then return nil end
+	return ("@%s.%s"):format(path:match("^policies/([^/]+)/(.+)%.lua$"))
+end
+
+local COMPILED_TABLES = {
+	["--bytecode"] = { name = "embedded_bytecode", count = "embedded_bytecode_count",
+		chunk = function(path) return "@" .. path end },
+	["--modules"] = { name = "embedded_modules", count = "embedded_module_count", chunk = module_chunk },
+}
+local compiled = COMPILED_TABLES[arg[1]]
+if compiled then table.remove(arg, 1) end
 
 local names, paths = {}, {}
 for i = 1, #arg do
@@ -23,14 +36,20 @@ table.sort(names)
 local out = { '#include "base/embed.h"', "" }
 local function put(...) out[#out + 1] = string.format(...) end
 
-put("const size_t %s = %d;", is_bytecode and "embedded_bytecode_count" or "embedded_file_count", #names)
-put("")
-put("const struct embedded_file %s[] = {", is_bytecode and "embedded_bytecode" or "embedded_files")
+local files = {}
 for _, name in ipairs(names) do
-	local file = assert(io.open(paths[name], "rb"))
+	local file <close> = assert(io.open(paths[name], "rb"))
 	local bytes = assert(file:read("a"))
-	file:close()
-	if is_bytecode then bytes = string.dump(assert(load(bytes, "@" .. name, "t"))) end
+	local chunk = compiled and compiled.chunk(name, bytes)
+	if chunk then bytes = string.dump(assert(load(bytes, chunk, "t"))) end
+	if chunk or not compiled then table.insert(files, { name, bytes }) end
+end
+
+put("const size_t %s = %d;", compiled and compiled.count or "embedded_file_count", #files)
+put("")
+put("const struct embedded_file %s[] = {", compiled and compiled.name or "embedded_files")
+for _, file in ipairs(files) do
+	local name, bytes = table.unpack(file)
 	put("\t{ %s,", literal(name))
 	for line in bytes:gmatch("[^\n]*\n?") do
 		if line ~= "" then put("\t  %s", literal(line)) end
@@ -38,7 +57,7 @@ for _, name in ipairs(names) do
 	if bytes == "" then put('\t  ""') end
 	put("\t  , %d },", #bytes)
 end
-if #names == 0 then put("\t{ 0 },") end
+if #files == 0 then put("\t{ 0 },") end
 put("};")
 
 io.write(table.concat(out, "\n"), "\n")

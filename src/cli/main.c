@@ -18,24 +18,15 @@
 
 #define EXIT_FAILED 1
 
-static const struct embedded_file *find_in(const struct embedded_file *files, size_t count, const char *name)
-{
-	for (size_t i = 0; i < count; i++) {
-		if (strcmp(files[i].name, name) == 0)
-			return &files[i];
-	}
-	return NULL;
-}
-
 static const struct embedded_file *find_embedded(const char *name)
 {
-	return find_in(embedded_files, embedded_file_count, name);
+	return embedded_find(embedded_files, embedded_file_count, name);
 }
 
 /* Lua rejects bytecode from another kind of machine, as after some cross builds. The source is compiled then. */
 static int load_embedded(lua_State *L, const struct embedded_file *f)
 {
-	const struct embedded_file *compiled = find_in(embedded_bytecode, embedded_bytecode_count, f->name);
+	const struct embedded_file *compiled = embedded_find(embedded_bytecode, embedded_bytecode_count, f->name);
 	if (compiled) {
 		if (luaL_loadbufferx(L, compiled->data, compiled->len, f->name, "b") == LUA_OK)
 			return LUA_OK;

@@ -22,11 +22,8 @@ static struct str find_file(const char *folder, struct str name)
 	char path[2 * NAME_MAX_BYTES];
 	const bool is_valid = rule_policy_module(name);
 	snprintf(path, sizeof(path), "policies/%s%.*s.lua", folder, is_valid ? (int)name.len : 0, name.p);
-	for (size_t i = 0; is_valid && i < embedded_file_count; i++) {
-		if (strcmp(embedded_files[i].name, path) == 0)
-			return (struct str){ embedded_files[i].data, embedded_files[i].len };
-	}
-	return (struct str){ 0 };
+	const struct embedded_file *file = is_valid ? embedded_find(embedded_files, embedded_file_count, path) : NULL;
+	return file ? (struct str){ file->data, file->len } : (struct str){ 0 };
 }
 
 static bool strip(struct str *name, const char *prefix)

@@ -1,8 +1,8 @@
 /* control/sandbox/bytecode_cache.h - compiled chunks, so that a run does not compile again what the one before it did:
  * for most runs that was two thirds of the work.
  *
- * Found by name and whole source, so nothing need be told when a policy changes. Only what this process compiled itself
- * is ever loaded as bytecode; a policy's text never is.
+ * Found by name and whole source, so nothing need be told when a policy changes. It holds only what this process
+ * compiled itself; a policy's text is never loaded as bytecode.
  * Memory: at most BYTECODE_CACHE_BYTES; when they are full, all are forgotten. Thread: one at a time.
  */
 #ifndef CONTROL_SANDBOX_BYTECODE_CACHE_H

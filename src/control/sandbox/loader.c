@@ -6,6 +6,7 @@
 #include "control/sandbox/bytecode_cache.h"
 #include "control/sandbox/coverage.h"
 #include "control/sandbox/sandbox_internal.h"
+#include "control/sandbox/shipped_bytecode.h"
 #include "control/sandbox/source.h"
 #include "model/policies.h"
 
@@ -172,7 +173,9 @@ static LUA_JUMPS void compile(lua_State *L, const char *name, struct str source,
 {
 	struct sandbox *sb = sandbox_of(L);
 	const uint64_t instructions = sb->run.instructions, tables = sb->allocations.tables;
-	if (!sb->cache || !bytecode_cache_push(sb->cache, L, str_of(name), source)) {
+	const bool is_compiled = shipped_bytecode_push(L, name, source) ||
+	                         (sb->cache && bytecode_cache_push(sb->cache, L, str_of(name), source));
+	if (!is_compiled) {
 		lua_pushfstring(L, "%c%s", api == 2 ? PREFIX_API2 : PREFIX_API1, name);
 		/* Accept text only: crafted bytecode can escape the VM. */
 		if (luaL_loadbufferx(L, source.p, source.len, lua_tostring(L, -1), "t") != LUA_OK)

@@ -1,0 +1,14 @@
+/* The modules of the engine and the built-in rules, as the build compiled them. Compiling them would take most of the
+ * first policy call of a new leader, and of a trial. */
+#ifndef CONTROL_SANDBOX_SHIPPED_BYTECODE_H
+#define CONTROL_SANDBOX_SHIPPED_BYTECODE_H
+
+#include <lua.h>
+
+#include "base/bytes.h"
+
+/* Pushes the module as a function, if `source` is the embedded text of the module `name`. Otherwise it pushes nothing
+ * and returns false, as it does if Lua rejects the bytecode after a cross build. */
+bool shipped_bytecode_push(lua_State *L, const char *name, struct str source);
+
+#endif /* CONTROL_SANDBOX_SHIPPED_BYTECODE_H */

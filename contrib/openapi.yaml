@@ -5605,7 +5605,9 @@ components:
       properties:
         aborted: { type: integer, description: "How many moves were aborted", format: int64, minimum: 0 }
         kind: { allOf: [{ $ref: "#/components/schemas/policy_kind" }], description: "The kind of policy" }
-        more: { type: boolean, description: "Whether moves remain that another request could abort" }
+        more:
+          type: boolean
+          description: "Whether moves remain that another request could abort. Before format 3, it is also true while replica moves remain, which cannot be aborted."
         paused: { type: boolean, description: "Whether it is paused now" }
       required: [kind, paused]
     planned: { anyOf: [{ $ref: "#/components/schemas/intent" }, { $ref: "#/components/schemas/recovery" }] }

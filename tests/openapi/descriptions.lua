@@ -544,7 +544,8 @@ return {
 		kind = "The kind of policy",
 		paused = "Whether it is paused now",
 		aborted = "How many moves were aborted",
-		more = "Whether moves remain that another request could abort",
+		more = "Whether moves remain that another request could abort. Before format 3, it is also true while " ..
+			"replica moves remain, which cannot be aborted.",
 	},
 	settings = SETTINGS,
 	settings_patch = SETTINGS,

@@ -6,7 +6,7 @@ BUILD_DEBS := curl gcc libc6-dev pkg-config lua5.4 liblua5.4-dev libev-dev liblm
 RUN_DEBS := lua-busted
 # `make test`
 TEST_DEBS := libcmocka-dev libhttp-parser-dev apache2-utils openssl lua-busted lua-socket lua-dkjson \
-	lua-inspect python3-jsonschema
+	lua-lpeg lua-inspect python3-jsonschema
 # contrib/redis and `make demo`
 REDIS_DEBS := redis-server python3-redis
 # `make bench-sentinel`

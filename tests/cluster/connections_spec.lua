@@ -47,18 +47,12 @@ describe("every client", function()
 	lazy_teardown(function() c:close() end)
 
 	local function run(name, tags)
-		local pids, failures = {}, {}
-		local clients = { "lua", "go", "python", not tags:find("members") and "command" or nil }
-		for _, client in ipairs(tags:find("python") and { "python" } or clients) do
-			local argv = append(append(append({}, tags:find("network") and NETWORK or {}), SITUATIONS), { c.dir, client, name })
-			argv.out = ("%s/%s-%s.log"):format(c.dir, name, client)
-			argv.env = { "RESOLVER_LIBRARY=" .. assert(package.searchpath("resolver", package.cpath)) }
-			pids[argv.out] = c:spawn(argv)
-		end
-		for log, pid in pairs(pids) do
-			if proc.wait(pid, 60000) ~= 0 then table.insert(failures, log .. ":\n" .. harness.read(log)) end
-		end
-		assert(#failures == 0, table.concat(failures, "\n"))
+		local clients = tags:find("members") and "lua,go,python" or "lua,go,python,command"
+		local argv = append(append({}, tags:find("network") and NETWORK or {}), SITUATIONS)
+		append(argv, { c.dir, tags:find("python") and "python" or clients, name })
+		argv.out = ("%s/%s.log"):format(c.dir, name)
+		argv.env = { "RESOLVER_LIBRARY=" .. assert(package.searchpath("resolver", package.cpath)) }
+		assert(proc.wait(c:spawn(argv), 70000) == 0, harness.read(argv.out))
 	end
 
 	local list <close> = assert(io.popen(table.concat(SITUATIONS, " ")))

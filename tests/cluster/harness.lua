@@ -44,13 +44,16 @@ function harness.eventually(ms, what, fn)
 	local deadline = started + ms
 	local why
 	while true do
+		local polled = proc.now_ms()
 		local ok, value, reason = pcall(fn)
 		if ok and value then return value end
 		if not ok then why = value elseif reason then why = reason end
 		if proc.now_ms() > deadline then
 			error(string.format("not within %d ms: %s (%s)", ms, what, tostring(why)), 2)
 		end
-		proc.sleep_ms(math.min(10 + (proc.now_ms() - started) // 25, 60)) -- Polling is much of a long wait's CPU time.
+		-- Polling is much of a long wait's CPU time, above all if each poll starts a command.
+		local now = proc.now_ms()
+		proc.sleep_ms(math.min(10 + (now - started) // 25, 60) + math.min(now - polled, 150))
 	end
 end
 
@@ -90,7 +93,7 @@ function Node:argv(extra)
 end
 
 -- Benchmarks and `make faults` hash passwords at the real cost. A sanitizer's library must be the first to load.
-local CHEAP_HASHES = package.loaded.busted and not FULL and not VEENAD:find("san/veenad$")
+harness.CHEAP_HASHES = package.loaded.busted and not FULL and not VEENAD:find("san/veenad$")
 	and package.searchpath("cheap_hashes", package.cpath)
 
 function Node:start(extra)
@@ -99,11 +102,12 @@ function Node:start(extra)
 	for _, word in ipairs(self:argv(extra)) do argv[#argv + 1] = word end
 	argv.out = self.log_path
 	argv.env = self.env
+	local cheap_hashes = not self.cluster.real_hashes and harness.CHEAP_HASHES
 	if self.fault_path then
 		local library = assert(package.searchpath("faults", package.cpath))
-		argv.env = { "LD_PRELOAD=" .. library, "TEST_FAULTS=" .. self.fault_path }
-	elseif CHEAP_HASHES and not (self.env or self.under or self.cluster.real_hashes) then
-		argv.env = { "LD_PRELOAD=" .. CHEAP_HASHES }
+		argv.env = { ("LD_PRELOAD=%s %s"):format(library, cheap_hashes or ""), "TEST_FAULTS=" .. self.fault_path }
+	elseif cheap_hashes and not (self.env or self.under) then
+		argv.env = { "LD_PRELOAD=" .. cheap_hashes }
 	end
 	self.pid = assert(proc.spawn(argv))
 	return self

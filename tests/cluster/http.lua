@@ -7,6 +7,7 @@
 -- A response: { status, reason, headers (names in lower case), body, json (decoded, when the type says JSON) }.
 -- What the peer or the network does wrong comes back as nil and a text; nothing is tried twice.
 
+local mime = require "mime"
 local socket = require "socket"
 local dkjson = require "dkjson"
 
@@ -48,8 +49,14 @@ function Conn:is_closed()
 	return bytes == nil and err == "closed"
 end
 
+-- Decoding is most of what a spec computes, and is three times as fast with LPeg. That decoder rejects `[ ]`, so the
+-- plain one decides what is an error.
+local has_lpeg, with_lpeg = pcall(dkjson.use_lpeg)
+local decode = (has_lpeg and with_lpeg or dkjson).decode
+
 function http.decode(text)
-	local value, at, err = dkjson.decode(text, 1, dkjson.null)
+	local value, at, err = decode(text, 1, dkjson.null)
+	if err then value, at, err = dkjson.decode(text, 1, dkjson.null) end
 	if err then return nil, "json: " .. err end
 	if text:find("%S", at) then return nil, "json: something behind the value" end
 	return value
@@ -129,8 +136,12 @@ function http.format(method, target, body, headers)
 	return table.concat(lines, "\r\n") .. "\r\n\r\n" .. (body or "")
 end
 
+local function base64(text)
+	return text and mime.b64(text) or ""
+end
+
 -- With RESPONSES=DIR, keep exchanges for tests/openapi/validate.mjs. Of those with the same route, status and size,
--- only the first is kept, so that load tests stay fast.
+-- only the first is kept, so that load tests stay fast. Bodies are in base64, because dkjson escapes text slowly.
 local RESPONSES, recorded, record_file = os.getenv("RESPONSES"), {}, nil
 function http.record(request, sent, r)
 	if not RESPONSES or not r.headers["x-veena-node"] then return end
@@ -139,14 +150,13 @@ function http.record(request, sent, r)
 	recorded[key] = true
 	record_file = record_file
 		or assert(io.open(("%s/%d.jsonl"):format(RESPONSES, io.lines("/proc/self/stat", "n")()), "a"))
-	record_file:write(dkjson.encode {
-		request = request, status = r.status, headers = r.headers,
-		sent = r.status < 300 and (type(sent) == "table" and dkjson.encode(sent) or sent) or nil,
-		body = (r.headers["content-type"] or ""):find("json") and r.body or r.body:sub(1, 1),
-	}, "\n"):flush()
+	local body = (r.headers["content-type"] or ""):find("json") and r.body or r.body:sub(1, 1)
+	local head = dkjson.encode { request = request, status = r.status, headers = r.headers }
+	record_file:write(('[%s,"%s","%s"]\n'):format(head, base64(r.status < 300 and sent), base64(body))):flush()
 end
 
 function Conn:request(method, target, body, headers)
+	if type(body) == "table" then body = dkjson.encode(body) end
 	local ok, err = self:send(http.format(method, target, body, headers))
 	if not ok then return nil, err end
 	local r

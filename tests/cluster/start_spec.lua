@@ -7,7 +7,7 @@ local proc = harness.proc
 -- A checksum of every file below `dir`, so that a refused start can be shown to have changed nothing.
 local function fingerprint(dir)
 	local pipe = assert(io.popen("cd '" .. dir .. "' && find . -type f | LC_ALL=C sort"
-		.. " | xargs sha256sum"))
+		.. " | xargs cksum"))
 	local text = pipe:read("a")
 	pipe:close()
 	return text

@@ -1,15 +1,19 @@
 """The rules under "Connecting to the servers" in docs/reference/protocol.md, as one table for every client.
 
-    situations.py                         lists the situations, with their tags
-    situations.py DIR CLIENT SITUATION    runs one; DIR holds the certificates that connections_spec.lua makes
+    situations.py                          lists the situations, with their tags
+    situations.py DIR CLIENTS SITUATION    runs one, side by side for each client of a comma-separated list
+
+DIR holds the certificates that connections_spec.lua makes.
 
 A driver reads one command per line, and prints the name of the server that responded, or "error" and a message:
 `read`, `write`, `register`, `beat` (a heartbeat), `retry` (a read through the client's own retries, if it has any), and
 `watch`, which keeps a watch open from then on.
 """
 import contextlib
+import multiprocessing
 import os
 import pathlib
+import signal
 import socket
 import ssl
 import subprocess
@@ -424,10 +428,27 @@ def uses_newly_assigned_urls(lab):
     lab.reaches("b", lab.server("b").url, attempts=1)
 
 
+def run(directory, client, name):
+    signal.alarm(60)
+    with contextlib.ExitStack() as cleanup:
+        SITUATIONS[name][1](Lab(directory, client, cleanup))
+
+
+def run_all(directory, clients, name):
+    """Forks, because starting Python takes longer than most situations."""
+    context = multiprocessing.get_context("fork")
+    runs = [context.Process(target=run, name=client, args=(directory, client, name)) for client in clients.split(",")]
+    for process in runs:
+        process.start()
+    for process in runs:
+        process.join()
+    failed = [process.name for process in runs if process.exitcode != 0]
+    assert not failed, f"failed or timed out: {failed}"
+
+
 if __name__ == "__main__":
     if len(sys.argv) == 1:
         for title, (its_tags, _) in SITUATIONS.items():
             print(title, *its_tags)
     else:
-        with contextlib.ExitStack() as cleanup:
-            SITUATIONS[sys.argv[3]][1](Lab(sys.argv[1], sys.argv[2], cleanup))
+        run_all(*sys.argv[1:])

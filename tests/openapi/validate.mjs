@@ -46,7 +46,7 @@ function* check(op, { status, headers, body, sent }) {
   const type = headers["content-type"]?.split(";")[0];
   if (response.content ? !response.content[type] : body) return yield `undeclared content type ${type}`;
   if (type?.endsWith("json")) yield* errorsOf(response.content[type].schema, JSON.parse(body));
-  if (status < 300 && op.requestBody && sent?.startsWith("{")) {
+  if (status < 300 && op.requestBody && sent.startsWith("{")) {
     yield* errorsOf(op.requestBody.content["application/json"].schema, JSON.parse(sent)).map((e) => `request ${e}`);
   }
 }
@@ -56,7 +56,9 @@ let count = 0;
 for (const file of process.argv.slice(2)) {
   // The last element is empty, or a partial line from a process that was killed.
   for (const line of readFileSync(file, "utf8").split("\n").slice(0, -1)) {
-    const exchange = JSON.parse(line);
+    const [head, ...bodies] = JSON.parse(line);
+    const [sent, body] = bodies.map((text) => Buffer.from(text, "base64").toString());
+    const exchange = { ...head, sent, body };
     const op = operations.find(({ pattern }) => pattern.test(exchange.request));
     if (!op) continue; // HEAD, the dashboard, or a deliberately wrong path
     count++;

@@ -119,7 +119,7 @@ describe("the layout", function()
 		assert.matches('\nveena_layout_violations{goal="off_a1"} 1\n', c:leader():get("/metrics", 200).body)
 
 		write(c.dir .. "/plain.lua", '--!veena 2\nreturn require("shipped.layout").with()')
-		assert.matches("drops the goals: off_a1", sh("veena policy push layout plain.lua", 2))
+		assert.matches("drops the goals: off_a1", sh("veena policy push --no-check layout plain.lua", 2))
 		edit_with([[echo '-- from the REPL' >>"$1"]])
 		sh([[echo 'policy.edit("layout", { ["no-check"] = true })' | veena --yes repl]])
 		assert.matches("from the REPL\n$", sh("veena policy show layout"))
@@ -198,7 +198,7 @@ describe("the layout", function()
 			layout.params.site_tag = "zone"
 			return layout]])
 		assert.matches("warning: the goal power: no member has the tag 'powr'\nwarning: the layout's parameter site_tag",
-			sh("veena policy push layout layout.lua"))
+			sh("veena policy push --no-check layout layout.lua"))
 	end)
 
 	harness.case("is warned of a server that changes a goal's result", options(1, { alone = true }), function(c)
@@ -311,7 +311,7 @@ describe("the layout", function()
 			assert.equal(is_edited, #old_plan > 0) -- After an edit, the rebalance still separates racks.
 			node:stop()
 			node.program = nil
-			node:start()
+			node:start():wait_ready()
 			assert.same(old_plan, plan())
 			assert.same({ is_edited and "rack" or "zone", is_edited },
 				{ setting(c, "site_tag"), notice(c, "placement_only") ~= nil })
@@ -352,7 +352,7 @@ describe("veena simulate without a server", function()
 		write(c.dir .. "/mine.lua", '--!veena 2\nreturn require("shipped.layout").with((require "lib.mine"))')
 		sh("veena simulate --from fleet.jsonl mine.lua --set leaders=preferred --set layout.max_per_broker=9 --out new.jsonl")
 		assert.matches("moves%s+0\n.*leader changes%s+0\n", sh("veena simulate --from new.jsonl"))
-		c.nodes[1]:start()
+		c.nodes[1]:start():wait_ready()
 		sh("veena load --all new.jsonl")
 		assert.matches("lib.mine.*max_per_broker%s+9.*leaders%s+\"?preferred",
 			sh("veena policy show layout; veena policy set layout; veena policy set rebalance"))

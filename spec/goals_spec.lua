@@ -259,7 +259,7 @@ describe("leader_metric", function()
     end
   end)
 
-  it("rests under noise", function()
+  it("rests under noise #extended", function()
     local brokers = veena.brokers(hot_leaders(1), { noise = 0.1 })
     assert.is_true(brokers:settle(policies, { limit_s = 3600 }).converged)
     assert(brokers:run(policies, 1800).leader_changes <= 5)

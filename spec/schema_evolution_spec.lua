@@ -222,7 +222,7 @@ local function random_change()
 end
 
 describe("a schema change that the policy accepts", function()
-  it("rejects no protected document, according to python3-jsonschema", function()
+  it("rejects no protected document, according to python3-jsonschema #extended", function()
     math.randomseed(SEED)
     local widening, strict = veena.shipped("schema", { widening = true }), veena.shipped("schema")
     local path, only_widening = os.tmpname(), 0

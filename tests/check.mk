@@ -6,7 +6,7 @@ define newline
 
 endef
 
-# $1 suite, $2 programs, $3 an optional wrapper command
+# $1 suite, $2 programs, $3 an optional wrapper command or variable
 unit_lines = $(foreach p,$2,cmocka 300 $1/$(notdir $p) $3 $p$(newline))
 # $1 seconds, $2 scale, $3 optional options of busted, $4 an optional suffix of the name
 spec_line = busted $1 policies/spec$4 SCALE=$2 $(call LUA_PATHS,release) $(BUSTED) $3 $(SPECS)
@@ -23,6 +23,9 @@ cluster_lines = $(foreach f,$3,busted$(if $(filter $(ALONE_$2:%=tests/cluster/%_
 # `make check-extended` runs them on the normal build too.
 EXTENDED_UNITS := $(filter $(addprefix %/test_,service_replication fsm_random raft_faults), \
 	$(call all_units_of,release))
+# `make check` runs every case of these on a sample of its inputs, and `make check-extended` on all.
+SAMPLED_UNITS := $(addprefix $(B)/release/unit/test_,wal_disk fsm_slots fsm_protocol control_agreement)
+check_unit_lines = $(foreach u,$1,$(call unit_lines,unit,$u,SCALE=$(if $(filter $(SAMPLED_UNITS),$u),short,full)))
 # test_codec_suite needs test data from outside the project, so `make check` leaves it to the run under ASan.
 CHECK_UNITS := $(filter-out %/test_codec_suite $(EXTENDED_UNITS),$(call all_units_of,release))
 # test_raft_faults runs deliberately broken copies of Raft, whose memory errors do not matter.
@@ -32,21 +35,22 @@ ASAN_UNITS := $(filter-out %/test_raft_faults,$(call all_units_of,asan))
 FULL_ONLY_SPECS := tests/cluster/runbook_spec.lua
 
 # These take long, or need an older release, a proxy, a browser, a sanitizer or a tool that Debian lacks.
-EXTENDED_SPECS := $(patsubst %,tests/cluster/%_spec.lua,dashboard editor leases map old_clients old_policies openapi proxy \
-	redis_versions threads) tests/compat/interfaces_spec.lua tests/compat/slow_spec.lua
+EXTENDED_SPECS := $(patsubst %,tests/cluster/%_spec.lua,chaos dashboard editor leases map old_clients old_policies \
+	openapi proxy redis_versions threads) tests/compat/interfaces_spec.lua tests/compat/slow_spec.lua
 CHECK_SPECS := $(filter-out $(FULL_ONLY_SPECS) $(EXTENDED_SPECS),$(CLUSTER_SPECS))
 # In the other specs, such cases and the long ones have the tag `extended`.
 TAGGED_SPECS := $(shell grep -l '#extended' $(CHECK_SPECS))
 
 # These specs compute for a third of their time or more, so fewer of them run at once. The longest come first.
 BUSY_SPECS := $(patsubst %,tests/cluster/%_spec.lua,policy_folder policy_pipeline conformance layout connections users \
-	worker_python watch start topics arguments upgrade machine_failure crash simulate control chaos snapshot contrib \
+	worker_python watch start topics arguments upgrade machine_failure crash simulate control snapshot contrib \
 	identity kafka_plans member_steps strong replication space tls compaction strike habits policy_tools scale)
 WAITING_SPECS := $(filter-out $(BUSY_SPECS),$(CHECK_SPECS))
 # These start first, so that none of them runs alone at the end.
 LONG_SPECS := $(patsubst %,tests/cluster/%_spec.lua,redis_routine docs disks worker_members recovery worker_command \
 	redis_operations command redis liveness_policy differential membership shard_runs worker_liveness \
-	worker_python_runs worker_readiness worker_reload stateless warnings supervision template)
+	worker_python_runs worker_readiness worker_reload stateless warnings supervision template agent fault \
+	redis_faults guards account policy_review mistakes hosts liveness restore_guards serving serving_driver stalled)
 LONG_TAGGED_SPECS := $(patsubst %,tests/cluster/%_spec.lua,redis_faults policy_pipeline liveness_policy policy_review \
 	differential policy_folder disks conformance release author recovery policy_tools)
 # The list $2, starting with the words that match the patterns $1, in their order.
@@ -72,11 +76,14 @@ $(call unit_lines,unit,$(QUICK_UNITS))
 endef
 
 go_race_line = exit 900 go/race $(MAKE) B=$(B) go-test
-tools_line = busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(TOOL_SPECS)
+tools_line = busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(filter-out $(LINTER_SPEC),$(TOOL_SPECS))
+# This tests a linter, so it runs with the linters.
+LINTER_SPEC := tests/lint/lint_spec.lua
 
 # $1 options of busted for the policy specs under AddressSanitizer. `nice` leaves the CPU to any clusters beside them.
 define plan_analysis
 $(foreach t,$(filter-out lint-cppcheck,$(LINTS)) lint-go,exit 1800 lint/$(t:lint-%=%) nice $(MAKE) -k B=$(B) $t$(newline))
+busted 300 lint/spec $(call LUA_PATHS,release) nice $(BUSTED) $(LINTER_SPEC)
 exit 60 lint/edge-cases $(LUA) tests/lint/facts.lua .
 exit 60 lint/hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
 busted 900 policies-asan/spec LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(call LUA_PATHS,asan) $(BUSTED) \
@@ -102,13 +109,13 @@ counts 300 limp/short $(limp_short)
 exit 900 go/plain $(MAKE) B=$(B) go-test-plain
 $(tools_line)
 $(call spec_line,900,short,--exclude-tags=extended)
-$(call unit_lines,unit,$(BACKGROUND_UNITS))
-jobs $(JOBS)
+$(call check_unit_lines,$(BACKGROUND_UNITS))
+more $(JOBS)
 $(call cluster_lines,400,short,$(BUSY_SPECS),--exclude-tags=extended)
-jobs $(WAITING_JOBS)
+more $(WAITING_JOBS)
 $(call cluster_lines,400,short,$(call starting_with,$(LONG_SPECS),$(WAITING_SPECS)),--exclude-tags=extended)
 wait $(BUSY_JOBS)
-$(call unit_lines,unit,$(call starting_with,$(SLOW_UNITS),$(filter-out $(BACKGROUND_UNITS),$(CHECK_UNITS))))
+$(call check_unit_lines,$(call starting_with,$(SLOW_UNITS),$(filter-out $(BACKGROUND_UNITS),$(CHECK_UNITS))))
 endef
 
 define plan_check-extended
@@ -124,7 +131,9 @@ $(call cluster_lines,1200,short,$(call starting_with,$(LONG_TAGGED_SPECS),$(TAGG
 	--tags=extended,-extended)
 $(call cluster_lines,400,short,$(EXTENDED_SPECS))
 wait $(BUSY_JOBS)
-$(call unit_lines,unit,$(EXTENDED_UNITS))
+$(call unit_lines,unit,$(EXTENDED_UNITS),SCALE=full)
+counts! 300 limp/extended $(limp_extended)
+$(call unit_lines,unit-full,$(SAMPLED_UNITS),SCALE=full)
 $(plan_sanitized_units)
 $(responses_line)
 endef
@@ -166,7 +175,7 @@ $(foreach t,$(EARLIER_TREES),busted! 3600 cluster/from-$(notdir $t) $(call clust
 $(foreach t,$(EARLIER_TREES) $(OLD_TREE),busted 3600 cluster/compat-$(notdir $t) \
 	$(call cluster_run,release,$t) tests/compat$(newline))
 wait $(BUSY_JOBS)
-$(call unit_lines,unit,$(call all_units_of,release))
+$(call unit_lines,unit,$(call all_units_of,release),SCALE=full)
 $(plan_sanitized_units)
 $(responses_line)
 endef
@@ -201,7 +210,7 @@ test-build: all $(QUICK_UNITS) $(CLUSTER_HELPERS)
 check-build: test-build $(CHECK_UNITS)
 check-extended-build: all $(CLUSTER_HELPERS) $(OLD_VEENAD) $(ASAN_UNITS) $(TSAN_UNITS) $(REPLAYS) \
 	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(API_TABLES) $(B)/sim/simulator \
-	$(B)/release/bench/turns $(EXTENDED_UNITS)
+	$(B)/release/bench/turns $(EXTENDED_UNITS) $(SAMPLED_UNITS)
 check-both-build: check-build check-extended-build
 faults-build: check-both-build $(call all_units_of,release) $(EARLIER_TREES:%=%/build/veenad)
 

@@ -6,6 +6,7 @@
 --
 -- A plan line is KIND SECONDS SUITE/NAME COMMAND, or `jobs N` to start another group of programs, N at a time. All
 -- groups run side by side, except that `wait N` starts such a group only when those above it have ended.
+-- `more N` is like `jobs N`, but the group also takes over the slots that the group above it no longer needs.
 -- The kind selects the summary that the program must print:
 --   cmocka  "[  PASSED  ] N test(s)." and "[  FAILED  ] N test(s)"
 --   busted  "N successes / N failures / N errors / N pending"
@@ -54,6 +55,8 @@ local function read_plan(path)
 			group = { free = tonumber(line:match("%d+")) }
 		elseif line:find("^wait %d+$") then
 			group = { free = tonumber(line:match("%d+")), waits = true }
+		elseif line:find("^more %d+$") then
+			group = { free = tonumber(line:match("%d+")), above = group }
 		elseif line ~= "" then
 			local kind, alone, seconds, name, command = line:match("^(%l+)(!?)%s+(%d+)%s+(%S+)%s+(.+)$")
 			assert(kind, "plan: cannot read this line: " .. line)
@@ -265,10 +268,20 @@ local function finish_one()
 	running[item.name], item.group.free = nil, item.group.free + 1
 end
 
+-- The groups above have had their turn, so a slot that is still free there has no program left to start.
+local function take_over_slots(group)
+	local above = group.above
+	while above do
+		group.free, above.free = group.free + above.free, 0
+		above = above.above
+	end
+end
+
 while true do
 	local first_busy
 	for _, item in ipairs(plan) do
 		if item.group.waits and first_busy and first_busy ~= item.group then break end
+		take_over_slots(item.group)
 		if not item.started and not item.alone and item.group.free > 0 then launch(item) end
 		if running[item.name] then first_busy = first_busy or item.group end
 	end

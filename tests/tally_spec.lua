@@ -31,6 +31,17 @@ describe("tally", function()
 			exit 20 last grep second @ && echo last >>@]]):gsub("@", path)))))
 	end)
 
+	it("gives a group the slots that the group above no longer needs", function()
+		local path = os.tmpname()
+		finally(function() os.remove(path) end)
+		assert.equal("4 passed, 0 failed", (run((([[jobs 1
+			exit 20 first true
+			exit 20 second echo second >>@
+			more 1
+			exit 20 waiting until grep last @; do sleep 0.05; done
+			exit 20 last grep second @ && echo last >>@]]):gsub("@", path)))))
+	end)
+
 	it("selects suites and programs, and rejects an unknown name", function()
 		local plan = "exit 5 a/1 true\nexit 5 a/2 true\nexit 5 b/1 true\nexit 5 b/2 false"
 		assert.equal("3 passed, 0 failed", (run(plan, "-s a -s b/1")))

@@ -3,18 +3,21 @@
 # Debian's Go is the oldest that the module supports, so it is preferred. GO_BIN selects another.
 GO_BIN ?= $(dir $(firstword $(wildcard /usr/lib/go/bin/go) $(shell command -v go)))
 GO_ENV = env -u GOROOT PATH=$(call quote,$(GO_BIN)):"$$PATH" GOFLAGS=-buildvcs=false GOPROXY=off
+# Each value compiles much of the standard library for itself. A test driver needs cgo, so `make check` uses it for all
+# that it has to build. Other targets build static programs, but keep those that are up to date.
+CGO := $(if $(filter check-build go-test-plain,$(MAKECMDGOALS)),1,0)
 GO_MODULES := contrib/go tests/bench/fleet tests/connections tests/limp tests/mutation tests/workers
 GO_FILES := contrib/go/go.mod $(filter contrib/go/%.go,$(FILES))
 
 $(B)/example-broker $(B)/example-worker: $(B)/%: $(GO_FILES)
 	$(say) "GO $@"
-	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=0 go build -o $(call quote,$(abspath $@)) ./cmd/$*
+	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=$(CGO) go build -o $(call quote,$(abspath $@)) ./cmd/$*
 
 # One program with a switch for each deliberate fault.
 $(B)/broken-broker: $(GO_FILES) $(wildcard tests/conformance/*) tests/limp/hooks.go.in
 	$(say) "GO $@"
 	$(Q)mkdir -p $(B)/broken && $(LUA) tests/conformance/overlay.lua $(call quote,$(CURDIR)) $(call quote,$(abspath $(B)/broken))
-	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=0 go build -overlay $(call quote,$(abspath $(B)/broken/overlay.json)) \
+	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=$(CGO) go build -overlay $(call quote,$(abspath $(B)/broken/overlay.json)) \
 		-o $(call quote,$(abspath $@)) ./cmd/example-broker
 
 # With an empty cache, Go builds that run side by side would each compile the standard library.
@@ -51,7 +54,7 @@ go-test: $(B)/veenad ## Test the Go module with the race detector
 	$(Q)cd contrib/go && $(GO_TEST_ENV) go test -race -count=1 ./...
 # This reuses the packages that were compiled for the example broker, and leaves go vet to lint-go.
 go-test-plain: $(B)/veenad
-	$(Q)cd contrib/go && $(GO_TEST_ENV) CGO_ENABLED=0 go test -vet=off -count=1 ./...
+	$(Q)cd contrib/go && $(GO_TEST_ENV) CGO_ENABLED=$(CGO) go test -vet=off -count=1 ./...
 
 bench-broker: all example-broker ## Measure failover and a rolling restart of the example broker (ROUNDS=10)
 	@$(on_idle) $(B)/veena run tests/bench/broker.lua

@@ -7,7 +7,7 @@ local shell = require "cluster.shell"
 local QUIET = { nodes = 1, flags = { "--max-moves", "0", "--dead-after-s", "3600", "--own-partitions", "off" } }
 
 describe("a dry run", function()
-	harness.case("changes nothing, however it is written", QUIET, function(c)
+	local function changes_nothing(c, mode)
 		local sh, node = shell(c), c:leader()
 		node:stop()
 		sh:ok("veena export --drop --data n1 fsm.db")
@@ -22,13 +22,16 @@ describe("a dry run", function()
 		local before = sh:ok("veena log")
 		local checked = 0
 		for part = 1, 6 do
-			local summary = sh:ok(("veena --yes run $OLDPWD/tests/cluster/dry_runs.lua %d 6 2>errors"):format(part)
+			local summary = sh:ok(("veena --yes run $OLDPWD/tests/cluster/dry_runs.lua %d 6 %s 2>errors"):format(part, mode)
 				.. " || { tail -n 5 errors; false; }")
 			checked = checked + summary:match("(%d+) commands\n$")
 		end
 		assert.is_true(checked >= 32)
 		assert.equal(before, sh:ok("veena log"))
-	end)
+	end
+
+	harness.case("changes nothing, however it is written", QUIET, function(c) changes_nothing(c, "sample") end)
+	harness.case("does so for each form at each entrance #extended", QUIET, function(c) changes_nothing(c, "all") end)
 end)
 
 describe("the REPL's reader", function()

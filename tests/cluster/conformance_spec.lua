@@ -22,7 +22,7 @@ local function start(c, env, ...)
 	runs = runs + 1
 	local out = ("%s/run-%d"):format(c.dir, runs)
 	local pid = c:spawn { "sh", "-c", 'exec "$@" 2>"$0.progress"', out, VEENA, "conformance", out = out,
-		env = { "TMPDIR=" .. c.dir, table.unpack(env) }, ... }
+		env = { "TMPDIR=" .. c.dir, "LD_PRELOAD=" .. (harness.CHEAP_HASHES or ""), table.unpack(env) }, ... }
 	return pid, function()
 		local status = proc.wait(pid, (RANDOM_S + 1800) * 1000)
 		return status, harness.read(out), harness.read(out .. ".progress")
@@ -189,7 +189,7 @@ describe("the conformance tester", function()
 		end
 	end)
 
-	harness.case("does not blame the broker for the adapter or a server", NO_CLUSTER, function(c)
+	harness.case("does not blame the broker for the adapter or a server #extended", NO_CLUSTER, function(c)
 		local base, waits = "local a, kit = dofile %q, require 'veena.conformance.kit'; %s; return a", {}
 		for message, change in pairs {
 			["`append` must return true or false"] = "a.append = function() return 'OK' end",

@@ -10,7 +10,8 @@ local terminal = require "veena.terminal"
 local verbs = require "veena.verbs"
 
 -- The run is split into parts, so that a busy machine does not reach the time limit of a shell line.
-local part, parts = ...
+-- With `sample`, the Lua forms of a command take turns at the entrances, instead of each using all.
+local part, parts, mode = ...
 
 local global = client.current.global
 
@@ -117,11 +118,13 @@ for i, verb in ipairs(verbs.all()) do
 		end
 		local name, arguments = help.call(line):match("^(.-)%((.*)%)$")
 		for _, forms in ipairs { TAKE_EFFECT, MAY_BE_REFUSED } do
-			for _, form in ipairs(forms) do
+			for n, form in ipairs(forms) do
 				local text = form:gsub("NAME", name):gsub("ARGUMENTS", function()
 					return arguments ~= "" and arguments .. ", " or ""
 				end)
-				check(verb, text, forms == TAKE_EFFECT, { "pipe", "chunk", "script" })
+				local entrances = { "pipe", "chunk", "script" }
+				if mode == "sample" then entrances = { entrances[(i + n) % #entrances + 1] } end
+				check(verb, text, forms == TAKE_EFFECT, entrances)
 			end
 		end
 		checked = checked + 1

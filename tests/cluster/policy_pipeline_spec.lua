@@ -10,7 +10,7 @@ local function liveness(rules)
 end
 
 local SPOT = '{ name = "spot", overrides = { slow_after_s = 20 } }'
-local INCIDENT = '{ name = "incident", overrides = { dead_after_s = 900 } }'
+local INCIDENT = '{ name = "incident", overrides = { dead_after_s = 200 } }'
 
 -- The script `merge` commits the folder and deploys it. The random clusters have their own test, and would take most
 -- of the time here.
@@ -25,6 +25,14 @@ local function setup(c)
 	add_pipeline(sh)
 	sh:write("p/liveness.lua", liveness(SPOT))
 	sh:ok("sh merge", "liveness is at version 1")
+	return node, sh
+end
+
+-- Each push of a liveness policy simulates its faults, which takes most of the push's time.
+local function setup_layout_only(c)
+	local node, sh = folder.setup(c)
+	add_pipeline(sh)
+	sh:ok("rm p/liveness.lua && sh merge", "layout is at version 1")
 	return node, sh
 end
 
@@ -101,7 +109,7 @@ describe("the generated pipeline", function()
 	end)
 
 	harness.case("withdraws a policy whose file is deleted", folder.options(), function(c)
-		local node, sh = setup(c)
+		local node, sh = setup_layout_only(c)
 		-- The root user bypasses admission.
 		node:post("/v1/users", { username = "ann", password = "password1", grants = { { action = "admin" } } }, 201)
 		sh.variables = sh.variables .. " VEENA_USER=ann VEENA_PASSWORD=password1"
@@ -117,7 +125,7 @@ describe("the generated pipeline", function()
 	end)
 
 	harness.case("is not held up by what the push does not make worse", folder.options(), function(c)
-		local node, sh = setup(c)
+		local node, sh = setup_layout_only(c)
 		local function write_layout(condition)
 			sh:write("p/layout.lua", ('--!veena 2\nreturn require("shipped.layout").with{ name = "off_spot",\n' ..
 				"forbids = function(_, p) return %s end }"):format(condition))

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "fsm/protocol/elections.h"
 #include "fsm/protocol/reports.h"
+#include "tests/support/scaled.h"
 
 #define N 3
 #define FEATURES                                                                                                       \
@@ -263,8 +264,9 @@ static void build_facts(unsigned number)
 static void test_every_event_keeps_the_invariants(void **state)
 {
 	(void)state;
+	const unsigned stride = is_short_scale() ? 7 : 1;
 	for (unsigned p = 0; p < PARTITIONS; p++) {
-		for (unsigned f = 0; f < FACTS && build_partition(p); f++) {
+		for (unsigned f = p % stride; f < FACTS && build_partition(p); f += stride) {
 			build_facts(f);
 			try_all_events();
 		}

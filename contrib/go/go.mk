@@ -3,8 +3,8 @@
 # Debian's Go is the oldest that the module supports, so it is preferred. GO_BIN selects another.
 GO_BIN ?= $(dir $(firstword $(wildcard /usr/lib/go/bin/go) $(shell command -v go)))
 GO_ENV = env -u GOROOT PATH=$(call quote,$(GO_BIN)):"$$PATH" GOFLAGS=-buildvcs=false GOPROXY=off
-# Each value compiles much of the standard library for itself. A test driver needs cgo, so `make check` uses it for all
-# that it has to build. Other targets build static programs, but keep those that are up to date.
+# Go compiles much of the standard library again for each value of CGO_ENABLED. A test driver needs cgo, so `make check`
+# uses it for all that it has to build. Other targets build static programs, but keep those that are up to date.
 CGO := $(if $(filter check-build go-test-plain,$(MAKECMDGOALS)),1,0)
 GO_MODULES := contrib/go tests/bench/fleet tests/connections tests/limp tests/mutation tests/workers
 GO_FILES := contrib/go/go.mod $(filter contrib/go/%.go,$(FILES))

@@ -31,7 +31,8 @@ describe("a dry run", function()
 	end
 
 	harness.case("changes nothing, however it is written", QUIET, function(c) changes_nothing(c, "sample") end)
-	harness.case("does so for each form at each entrance #extended", QUIET, function(c) changes_nothing(c, "all") end)
+	harness.case("changes nothing in any Lua form, from a pipe, a chunk or a script #extended", QUIET,
+		function(c) changes_nothing(c, "all") end)
 end)
 
 describe("the REPL's reader", function()

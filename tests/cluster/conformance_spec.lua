@@ -189,7 +189,7 @@ describe("the conformance tester", function()
 		end
 	end)
 
-	harness.case("does not blame the broker for the adapter or a server #extended", NO_CLUSTER, function(c)
+	harness.case("does not blame the broker for the adapter or a server", NO_CLUSTER, function(c)
 		local base, waits = "local a, kit = dofile %q, require 'veena.conformance.kit'; %s; return a", {}
 		for message, change in pairs {
 			["`append` must return true or false"] = "a.append = function() return 'OK' end",

@@ -478,6 +478,7 @@ describe("a machine that comes back", function()
 		local n4 = c.nodes[4]
 		c.flags = { "--initial-members", "n1,n2,n3" }
 		n4:start()
+		harness.eventually(10000, "n4 listens", function() return n4:get("/readyz", 503) end)
 		proc.sleep_ms(1000) -- two rounds in which it would have formed one
 		assert.is_false((n4:is_ready()))
 		n4:get("/v1/topics", 503)

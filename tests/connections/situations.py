@@ -429,6 +429,7 @@ def uses_newly_assigned_urls(lab):
 
 
 def run(directory, client, name):
+    signal.signal(signal.SIGALRM, signal.default_int_handler)  # It raises, so the drivers are ended.
     signal.alarm(60)
     with contextlib.ExitStack() as cleanup:
         SITUATIONS[name][1](Lab(directory, client, cleanup))

@@ -15,10 +15,11 @@ journeys: deps-journeys ## Follow the manual through an ordinary week, under sto
 	@$(journeys_run) $(if $(KEEP),--keep) $(STEPS)
 
 check-extended-build: journeys-build
-journeys-build: all man $(B)/example-broker $(B)/release/lib/proc.so journeys-old-release
+journeys-build: all man $(B)/release/lib/proc.so journeys-old-release
 	$(Q)rm -rf $(JOURNEYS)/new
 	$(Q)$(MAKE) -s install DESTDIR=$(JOURNEYS)/new PREFIX=/usr
-	$(Q)cp $(B)/example-broker $(JOURNEYS)/new/usr/bin
+	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=0 \
+		go build -o $(call quote,$(abspath $(JOURNEYS))/new/usr/bin/example-broker) ./cmd/example-broker
 
 # The last release's own `make install` would compile it a second time, so this copies the files that the week uses.
 journeys-old-release: private usr = $(JOURNEYS)/old/usr

@@ -273,7 +273,7 @@ local KINDS = {
 local SCHEMA_REASONS = { ["nil"] = true, ["false"] = true, ["'text'"] = true, c = true } -- `c` is nil there.
 
 local function add_results(kind, row)
-	for _, value in ipairs(os.getenv("SCALE") == "short" and { "nil", "true", "{}" } or VALUES) do
+	for _, value in ipairs(os.getenv("SCALE") == "short" and { "nil", "false", "true", "{}" } or VALUES) do
 		add(kind.name, "return " .. value, row[value] or "runtime")
 		add(kind.name, ("return %s, %s"):format(row[1], value),
 			kind.name == "schema" and not SCHEMA_REASONS[value] and "runtime" or row[2])

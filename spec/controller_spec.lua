@@ -1,4 +1,4 @@
--- The drivers of the test kit run the leader's own controllers. tests/cluster/differential_spec.lua compares them with
+-- The drivers of the test kit run the leader's own controllers. The cluster test differential_spec compares them with
 -- a real cluster.
 
 local veena = require "veena.spec"

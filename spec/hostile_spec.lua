@@ -1,5 +1,5 @@
 -- Policies that mean harm, or are careless: each ends within its budget, says so, and leaves nothing behind. Rows F39
--- to F42 of the fault catalogue; what a daemon does meanwhile is shown by tests/cluster/control_spec.lua.
+-- to F42 of the fault catalogue; what a daemon does meanwhile is shown by control_spec.lua.
 
 local veena = require "veena.spec"
 

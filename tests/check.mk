@@ -15,7 +15,7 @@ spec_line = busted $1 policies/spec$4 SCALE=$2 $(call LUA_PATHS,release) $(BUSTE
 ALONE_short := editor leases overload
 ALONE_full := $(ALONE_short) backup release runbook space threads users watch
 # $1 seconds, $2 scale, $3 specs, $4 optional options of busted, $5 an optional suffix of the name
-cluster_lines = $(foreach f,$3,busted$(if $(filter $(ALONE_$2:%=tests/cluster/%_spec.lua),$f),!) $1 \
+cluster_lines = $(foreach f,$3,busted$(if $(filter $(call cluster_specs,$(ALONE_$2)),$f),!) $1 \
 	cluster/$(basename $(notdir $f))$5 SCALE=$2 RESPONSES=$(RESPONSES) \
 	$(call cluster_run,$(call variant_of,$f)) $4 $f$(newline))
 
@@ -32,26 +32,26 @@ CHECK_UNITS := $(filter-out %/test_codec_suite $(EXTENDED_UNITS),$(call all_unit
 ASAN_UNITS := $(filter-out %/test_raft_faults,$(call all_units_of,asan))
 
 # These take minutes and have no short form.
-FULL_ONLY_SPECS := tests/cluster/runbook_spec.lua
+FULL_ONLY_SPECS := $(call cluster_specs,runbook)
 
 # These take long, or need an older release, a proxy, a browser, a sanitizer or a tool that Debian lacks.
-EXTENDED_SPECS := $(patsubst %,tests/cluster/%_spec.lua,chaos dashboard editor leases map old_clients old_policies \
+EXTENDED_SPECS := $(call cluster_specs,chaos dashboard editor leases map old_clients old_policies \
 	openapi proxy redis_versions threads) tests/compat/interfaces_spec.lua tests/compat/slow_spec.lua
 CHECK_SPECS := $(filter-out $(FULL_ONLY_SPECS) $(EXTENDED_SPECS),$(CLUSTER_SPECS))
 # In the other specs, such cases and the long ones have the tag `extended`.
 TAGGED_SPECS := $(shell grep -l '#extended' $(CHECK_SPECS))
 
 # These specs compute for a third of their time or more, so fewer of them run at once. The longest come first.
-BUSY_SPECS := $(patsubst %,tests/cluster/%_spec.lua,policy_folder policy_pipeline conformance layout connections users \
+BUSY_SPECS := $(call cluster_specs,policy_folder policy_pipeline conformance layout connections users \
 	worker_python watch start topics arguments upgrade machine_failure crash simulate control snapshot contrib \
 	identity kafka_plans member_steps strong replication space tls compaction strike habits policy_tools scale)
 WAITING_SPECS := $(filter-out $(BUSY_SPECS),$(CHECK_SPECS))
 # These start first, so that none of them runs alone at the end.
-LONG_SPECS := $(patsubst %,tests/cluster/%_spec.lua,redis_routine docs disks worker_members recovery worker_command \
+LONG_SPECS := $(call cluster_specs,redis_routine docs disks worker_members recovery worker_command \
 	redis_operations command redis liveness_policy differential membership shard_runs worker_liveness \
 	worker_python_runs worker_readiness worker_reload stateless warnings supervision template agent fault \
 	redis_faults guards account policy_review mistakes hosts liveness restore_guards serving serving_driver stalled)
-LONG_TAGGED_SPECS := $(patsubst %,tests/cluster/%_spec.lua,redis_faults policy_pipeline liveness_policy policy_review \
+LONG_TAGGED_SPECS := $(call cluster_specs,redis_faults policy_pipeline liveness_policy policy_review \
 	differential policy_folder disks conformance release author recovery policy_tools)
 # The list $2, starting with the words that match the patterns $1, in their order.
 starting_with = $(foreach p,$1,$(filter $p,$2)) $(filter-out $1,$2)
@@ -71,7 +71,7 @@ WITHOUT_SLOW_SPECS := $(addprefix --exclude-pattern=,^check_spec ^balancer ^host
 
 define plan_test
 $(call spec_line,600,short,$(WITHOUT_SLOW_SPECS))
-$(call cluster_lines,300,short,tests/cluster/replication_spec.lua)
+$(call cluster_lines,300,short,$(call cluster_specs,replication))
 $(call unit_lines,unit,$(QUICK_UNITS))
 endef
 
@@ -141,14 +141,14 @@ endef
 plan_check-both = $(plan_check)$(newline)$(plan_check-extended)
 
 # At full scale, each case with one of these tags runs over a hundred scenarios, so it is a program of its own.
-CONFORMANCE_SPEC := tests/cluster/conformance_spec.lua
+CONFORMANCE_SPEC := $(call cluster_specs,conformance)
 CONFORMANCE_TAGS := broken go datanode redis
 # The comparison of the test kit with a server mostly waits, so its seeds are spread over several programs.
-DIFFERENTIAL_SPEC := tests/cluster/differential_spec.lua
+DIFFERENTIAL_SPEC := $(call cluster_specs,differential)
 differential_lines = $(foreach n,50 100 150 200 250,busted 3600 cluster/differential_spec-$n SCALE=full SKIP_SEEDS=$n \
 	$(call cluster_run,release) --filter=seed $(DIFFERENTIAL_SPEC)$(newline))
 # This one spends its time in `veena policy check`, so it runs with the policy specs and the linters.
-CHECKER_SPEC := tests/cluster/policy_tools_spec.lua
+CHECKER_SPEC := $(call cluster_specs,policy_tools)
 
 # The analyzers and the models use the CPU that the clusters leave, so their time limits include that of the clusters.
 define plan_faults

@@ -107,22 +107,29 @@ export FIRST SEEDS WORKERS FAULT SCENARIO
 LUA_PATHS = XDG_CONFIG_HOME=$(call quote,$(abspath $(B))/config) \
 	LUA_PATH='lua/?.lua;tests/?.lua;;' LUA_CPATH='$(B)/$1/lib/?.so;$(B)/release/lib/?.so;;'
 SPECS := spec contrib/policies
-CLUSTER_SPECS := $(sort $(wildcard tests/cluster/*_spec.lua))
+CLUSTER_SPECS := $(filter tests/cluster/specs/%_spec.lua,$(FILES))
+# The paths of the cluster specs with the names $1, in that order. A name is unique among all folders.
+cluster_specs = $(foreach n,$1,$(or $(filter %/$n_spec.lua,$(CLUSTER_SPECS)),$(error no cluster spec is named $n_spec.lua)))
+# SPEC may name a folder of cluster specs, or leave the folder out, as in tests/cluster/topics_spec.lua.
+expand_spec = $(or $(filter $(1:%/=%)/% $(if $(filter tests/cluster/,$(dir $1)),%/$(notdir $1)),$(CLUSTER_SPECS)),$1)
+ifdef SPEC
+override SPEC := $(foreach s,$(SPEC),$(call expand_spec,$s))
+endif
 # What the tree is checked with is tested too.
 TOOL_SPECS := $(sort $(wildcard tests/*_spec.lua tests/lint/*_spec.lua))
 
 # Spawning, signals, waiting, ports and clocks for the cluster tests: Debian has no lua-posix for 5.4.
-$(B)/release/lib/proc.so: $(B)/release/tests/cluster/proc.o
+$(B)/release/lib/proc.so: $(B)/release/tests/cluster/native/proc.o
 	@mkdir -p $(@D)
 	$(Q)$(call linker,release) -shared -o $@ $<
 # Preloaded libraries: a cut network, a hanging or failing disk; a mock resolver; a child that stops before exec;
 # cheap password hashes.
 PRELOADS := $(patsubst %,$(B)/release/lib/%.so,faults resolver frozen_fork cheap_hashes)
-$(PRELOADS): $(B)/release/lib/%.so: $(B)/release/tests/cluster/%.o
+$(PRELOADS): $(B)/release/lib/%.so: $(B)/release/tests/cluster/native/%.o
 	@mkdir -p $(@D)
 	$(Q)$(call linker,release) -shared -o $@ $< -ldl
 # Writes and reads Narad's files.
-$(B)/release/lib/bolt.so: $(B)/release/tests/cluster/bolt.o $(call archives_of,release,bbolt)
+$(B)/release/lib/bolt.so: $(B)/release/tests/cluster/native/bolt.o $(call archives_of,release,bbolt)
 	@mkdir -p $(@D)
 	$(Q)$(call linker,release) -shared -o $@ $< $(call group,$(filter %.a,$^)) $(call libs_of,bbolt)
 CLUSTER_HELPERS := $(B)/release/lib/proc.so $(PRELOADS) $(B)/release/lib/bolt.so
@@ -147,7 +154,7 @@ PRE_LAYOUT_TREE := $(addprefix $(OLD_DIR)/,$(call commit_of,$(word 3,$(RELEASES)
 check-extended-build upgrade \
 	$(if $(SPEC),$(if $(strip $(foreach w,layout old_policies policy_review,$(findstring $w,$(SPEC)))),cluster),cluster): \
 	$(PRE_LAYOUT_TREE:%=%/build/veenad)
-RELEASE_SPECS := $(patsubst %,tests/cluster/%_spec.lua,release old_clients old_policies health corruption credentials)
+RELEASE_SPECS := $(call cluster_specs,release old_clients old_policies health corruption credentials)
 # The overrides let 0.1.0 build with newer compilers and either name of msgpack-c.
 $(OLD_DIR)/%/build/veenad:
 	$(say) "BUILD $*"
@@ -167,11 +174,11 @@ variant_of = $(if $(filter %/threads_spec.lua,$1),tsan,release)
 spec: $(B)/release/lib/veena/spec.so ## Run the policy specs (SPEC=file, FILTER=words)
 	$(call LUA_PATHS,release) $(BUSTED) --output=TAP $(if $(FILTER),--filter='$(FILTER)') $(or $(SPEC),$(SPECS))
 cluster: all $(B)/$(VARIANT)/veenad $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Run the cluster tests (SCALE=full, SPEC=file, FILTER=words, VARIANT=tsan)
-	$(call cluster_run,$(VARIANT)) --output=TAP $(if $(FILTER),--filter='$(FILTER)') $(or $(SPEC),tests/cluster)
+	$(call cluster_run,$(VARIANT)) --output=TAP $(if $(FILTER),--filter='$(FILTER)') $(or $(SPEC),tests/cluster/specs)
 
 .PHONY: docs
 docs: all $(CLUSTER_HELPERS) ## Regenerate docs/reference from the programs
-	REWRITE=1 $(call cluster_run,release) --output=TAP tests/cluster/reference_spec.lua
+	REWRITE=1 $(call cluster_run,release) --output=TAP tests/cluster/specs/manual/reference_spec.lua
 
 .PHONY: upgrade
 upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Test a rolling upgrade from the last release (FROM=commit)
@@ -189,10 +196,10 @@ fixtures: $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Write tests/fixtures/VERSION with 
 .PHONY: chaos
 chaos: all $(CLUSTER_HELPERS) ## Inject faults into servers, then into brokers, for T seconds each
 	SEED=$(or $(SEED),$(shell date +%s)) CHAOS_S=$(T) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(BUSTED) --output=TAP \
-		--filter-out=0.1.0 tests/cluster/chaos_spec.lua tests/cluster/durability_spec.lua
+		--filter-out=0.1.0 $(call cluster_specs,chaos durability)
 	$(B)/veena conformance contrib/go/cmd/example-broker/conformance.lua --random $(T)s
 	$(B)/veena conformance contrib/datanode/conformance.lua --random $(T)s
 
 .PHONY: soak
 soak: all $(CLUSTER_HELPERS) ## Load a cluster for T seconds and fail if its resource use grows
-	$(call LUA_PATHS,release) VEENAD=$(B)/veenad $(LUA) tests/cluster/soak.lua $(T)
+	$(call LUA_PATHS,release) VEENAD=$(B)/veenad $(LUA) tests/cluster/programs/soak.lua $(T)

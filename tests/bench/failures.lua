@@ -56,7 +56,7 @@ function parts.crash(c, results)
 end
 
 function parts.fault(c, results)
-	c.datanode_script = "tests/cluster/failing_datanode.lua"
+	c.datanode_script = "tests/cluster/programs/failing_datanode.lua"
 	start_datanodes(c, 1)
 	local leader, failed = assignments(c)[1].owner_id, proc.now_ms()
 	datanodes.fail(c, leader)
@@ -73,7 +73,7 @@ function parts.calm(c, results)
 	local ports, relays = proc.free_ports(#c.nodes), {}
 	local function start_relays()
 		for i, node in ipairs(c.nodes) do
-			relays[i] = c:spawn { "lua5.4", "tests/cluster/relay.lua", tostring(ports[i]), tostring(node.http_port),
+			relays[i] = c:spawn { "lua5.4", "tests/cluster/programs/relay.lua", tostring(ports[i]), tostring(node.http_port),
 				out = c.dir .. "/relay.log" }
 		end
 	end

@@ -1,5 +1,5 @@
 -- Try the Kafka planner on a real Kafka: its predictions of failures, and then the guide under load.
--- With CAPTURE=DIR, Kafka's outputs are kept as the fixtures of tests/cluster/kafka_plans_spec.lua.
+-- With CAPTURE=DIR, Kafka's outputs are kept as the fixtures of tests/cluster/specs/simulate/kafka_plans_spec.lua.
 
 local harness = require "cluster.harness"
 local json = require "dkjson"

@@ -113,7 +113,8 @@ measure.part("absence", { flags = { "--snapshot-interval-s", "1" } }, function(c
 		return leader:status().log_first > had
 	end)
 	for i = 1, 10 do -- one waits for each answer: alone it would not come to 500
-		c:spawn { "lua5.4", "tests/cluster/churn.lua", "w" .. i, c.dir .. "/churn", "50", tostring(leader.http_port) }
+		c:spawn { "lua5.4", "tests/cluster/programs/churn.lua", "w" .. i, c.dir .. "/churn", "50",
+			tostring(leader.http_port) }
 	end
 	local wrote = harness.eventually(10000, "it is written to", function() return size_mib(c.dir .. "/churn") end)
 	local begun = proc.now_ms()

@@ -1,4 +1,4 @@
--- tests/cluster/browser.lua - a real browser, driven over WebDriver: chromium-driver starts Debian's chromium.
+-- A real browser, driven over WebDriver: chromium-driver starts Debian's chromium.
 --
 --   browser.with(c, function(b)
 --     b:open("http://127.0.0.1:7942/")

@@ -1,4 +1,4 @@
--- tests/cluster/contract.lua - plays a list of requests, and what must come back, against the leader and then against a
+-- Plays a list of requests, and what must come back, against the leader and then against a
 -- follower of the same cluster: both must answer as the row says, and both alike.
 --
 -- A row: { method, target, body, status, code (nil: none), holds = texts of the answer, session = id }. In targets,

@@ -1,4 +1,4 @@
--- tests/cluster/datanodes.lua - data nodes (contrib/datanode) of a test's cluster, and asking whoever of it answers.
+-- Data nodes (contrib/datanode) of a test's cluster, and asking whoever of it answers.
 
 local assert = require "luassert"
 local harness = require "cluster.harness"
@@ -54,7 +54,7 @@ function datanodes.lines(c, id, folder, a)
 	return lines
 end
 
--- Needs c.datanode_script = "tests/cluster/failing_datanode.lua".
+-- Needs c.datanode_script = "tests/cluster/programs/failing_datanode.lua".
 function datanodes.fail(c, id)
 	assert(io.open(("%s/disks/%s/failing"):format(c.dir, id), "w")):close()
 end

@@ -1,4 +1,4 @@
--- tests/cluster/harness.lua - clusters of real veenad processes on loopback.
+-- Clusters of real veenad processes on loopback.
 --
 --   local harness = require "cluster.harness"
 --   harness.case("what it shows", { nodes = 3 }, function(c)

@@ -1,4 +1,4 @@
--- tests/cluster/history.lua - a load that creates topics while a test breaks things, and what must be true of what its
+-- A load that creates topics while a test breaks things, and what must be true of what its
 -- clients were told (load.lua writes that down).
 
 local assert = require "luassert"
@@ -10,7 +10,7 @@ local history = {}
 -- Starts a load over all nodes, optionally paced; load.lines() is what its clients were told so far.
 function history.start_load(c, prefix, pause_ms)
 	local out = c.dir .. "/" .. prefix .. ".load"
-	local argv = { "lua5.4", "tests/cluster/load.lua", prefix, out, out = out .. ".err" }
+	local argv = { "lua5.4", "tests/cluster/programs/load.lua", prefix, out, out = out .. ".err" }
 	argv.env = { "PAUSE_MS=" .. (pause_ms or 0),
 		c.credentials and "AUTHORIZATION=" .. c:with_credentials().Authorization }
 	for _, node in ipairs(c.nodes) do argv[#argv + 1] = tostring(node.http_port) end

@@ -1,4 +1,4 @@
--- tests/cluster/http.lua - a plain HTTP/1.1 client for tests: raw where a test wants to be rude, short where not.
+-- A plain HTTP/1.1 client for tests: raw where a test wants to be rude, short where not.
 --
 --   local conn = http.connect(port)                      keep-alive, pipelining: conn:send(bytes), conn:receive()
 --   local r = conn:request("POST", "/v1/topics", { name = "a" })

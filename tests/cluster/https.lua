@@ -1,4 +1,4 @@
--- tests/cluster/https.lua - one request over TLS by the command curl: lua-socket knows no TLS.
+-- One request over TLS by the command curl: lua-socket knows no TLS.
 --
 --   local r, err = https.request(port, "POST", "/v1/topics", { name = "a" }, headers, timeout_s, { cacert = FILE })
 --

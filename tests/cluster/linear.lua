@@ -1,4 +1,4 @@
--- tests/cluster/linear.lua - was a register linearizable? For histories in which every value is written once.
+-- Was a register linearizable? For histories in which every value is written once.
 --
 --   local broken = linear.check(operations)     nil, or a sentence about what is wrong
 --

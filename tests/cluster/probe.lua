@@ -9,7 +9,8 @@ local probe = {}
 function probe.start(c, tick, program, argv)
 	argv = argv or {}
 	for _, word in ipairs(datanodes.command(c, program or os.getenv("VEENA") or "build/veena", "admin", "agent",
-		"tests/cluster/probe_driver.lua", "--id", "b1", "--dir", c.dir .. "/b1", "--addr", "127.0.0.1:1", "--tag", "rack=b1",
+		"tests/cluster/programs/probe_driver.lua", "--id", "b1", "--dir", c.dir .. "/b1", "--addr", "127.0.0.1:1",
+		"--tag", "rack=b1",
 		"--tick", tick)) do
 		argv[#argv + 1] = word
 	end

@@ -1,4 +1,4 @@
--- tests/cluster/registers.lua - clients of one register (register.lua) while a cluster suffers: what they were told.
+-- Clients of one register (register.lua) while a cluster suffers: what they were told.
 
 local harness = require "cluster.harness"
 local http, proc = harness.http, harness.proc
@@ -13,7 +13,8 @@ function registers.start(c, counts, consistency)
 		for number = 1, counts[kind] do
 			local path = ("%s/%s-%d.ops"):format(c.dir, kind, number)
 			clients.paths[#clients.paths + 1] = path
-			clients[#clients + 1] = c:spawn { "lua5.4", "tests/cluster/register.lua", kind, tostring(number), consistency,
+			clients[#clients + 1] = c:spawn { "lua5.4", "tests/cluster/programs/register.lua", kind, tostring(number),
+				consistency,
 				path, table.unpack(ports) }
 		end
 	end

@@ -1,4 +1,4 @@
--- tests/cluster/sessions.lua - did a client that remembers (session.lua) read its writes, and never anything older?
+-- Did a client that remembers (session.lua) read its writes, and never anything older?
 --
 --   local broken, reads = sessions.check(lines)      nil, or a sentence; lines as session.lua writes them
 

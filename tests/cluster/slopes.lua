@@ -1,4 +1,4 @@
--- tests/cluster/slopes.lua - does something grow with time?
+-- Does something grow with time?
 --
 --   local slope = slopes.fit(samples)               samples: list of { seconds, value }; least squares, per second
 --   local grows, by = slopes.judge(samples, room)   by: growth over the time sampled; grows: more than `room`

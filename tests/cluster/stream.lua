@@ -1,4 +1,4 @@
--- tests/cluster/stream.lua - one watch stream: HTTP/1.0, so that its lines come bare.
+-- One watch stream: HTTP/1.0, so that its lines come bare.
 
 local socket = require "socket"
 local harness = require "cluster.harness"

@@ -1,4 +1,4 @@
--- tests/cluster/watches.lua - is the picture of a watcher (watcher.lua) the truth?
+-- Is the picture of a watcher (watcher.lua) the truth?
 --
 --   local broken, events = watches.check(lines, topics, index)
 --

@@ -1,5 +1,5 @@
 -- Runs the policies, the Redis driver and the specs of an earlier release against today's daemon and test kit.
--- tests/cluster/old_clients_spec.lua and release_spec.lua run its agent and its example broker.
+-- tests/cluster/specs/upgrade/old_clients_spec.lua and release_spec.lua run its agent and its example broker.
 
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
@@ -43,8 +43,8 @@ describe("the earlier release's", function()
 	end)
 
 	for _, name in ipairs(CLUSTER_SPECS) do
-		local path = ("tests/cluster/%s_spec.lua"):format(name)
-		if os.execute(("test -f %s/%s"):format(release.tree, path)) then
+		local path = run("cd %s && find tests/cluster -name %s_spec.lua", release.tree, name):match("[^\n]+")
+		if path then
 			it(name .. " spec passes with its command and today's daemon", function()
 				assert_pass(("--helper=%s %s"):format(absolute("tests/compat/format.lua"), path))
 			end)

@@ -1,4 +1,4 @@
--- Generates docs/reference/ from the programs' own tables. tests/cluster/reference_spec.lua runs it as
+-- Generates docs/reference/ from the programs' own tables. tests/cluster/specs/manual/reference_spec.lua runs it as
 --
 --   veena run tests/docs/reference.lua PAGE
 --

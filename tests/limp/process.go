@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A process is a server or a broker. Two files control its disk and its resolver; see tests/cluster/faults.c and
+// A process is a server or a broker. Two files control its disk and its resolver; see tests/cluster/native/faults.c and
 // resolver.c for a server, and hooks.go.in for a broker.
 type process struct {
 	id, dir  string

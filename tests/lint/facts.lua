@@ -132,7 +132,8 @@ print(("# %d of %d edge cases of Narad's metadata plane have a test"):format(cov
 
 local rows = {}
 for _, name in ipairs { "topics", "users", "rights", "alone" } do
-	for _, row in ipairs(dofile(("%s/tests/cluster/%s_rows.lua"):format(root, name))) do rows[#rows + 1] = row end
+	local path = ("%s/tests/cluster/contracts/%s_rows.lua"):format(root, name)
+	for _, row in ipairs(dofile(path)) do rows[#rows + 1] = row end
 end
 local played, known = 0, 0
 dofile(root .. "/tests/lint/facts_api.lua")(rows, function(what, is_played)

@@ -1,7 +1,7 @@
--- The requests that the OpenAPI file shows as examples, in the order in which tests/cluster/openapi_spec.lua sends them
+-- The requests that the OpenAPI file shows as examples, in the order in which openapi_spec.lua sends them
 -- to a server with the brokers b1 to b3. That test compares the responses with examples.jsonl. To record them again:
 --
---     REWRITE=1 make cluster SPEC=tests/cluster/openapi_spec.lua FILTER=examples && make openapi
+--     REWRITE=1 make cluster SPEC=tests/cluster/specs/api/openapi_spec.lua FILTER=examples && make openapi
 --
 -- A row is { name, method and route, body }. In a route, {name=value} is a parameter. $NAME is a value from an earlier
 -- response.

@@ -76,6 +76,7 @@ local GOALS = [[
 ---@field demoted? true
 ---@field withheld? liveness.Withheld
 ---@field awaits_verdict? true
+---@field stopping? true it is a worker that shuts down
 ---@field smoothed? table<string, number?>
 ---@field maintenance? { reason: string, author: string, since: integer, ["until"]: integer }
 ---@field fault? string

@@ -349,3 +349,32 @@ describe("a simulation", function()
     assert.equal("alive", t:recover("b1"):advance(5).cluster:member("b1").status)
   end)
 end)
+
+describe("a member that joins a timeline", function()
+  it("has that time as status_since, unless the spec gives one", function()
+    local t = veena.timeline({}, pair()):advance(100)
+    local joined = t.cluster.now
+    t:with{ members = { "d", { id = "e", status_since = 5 }, { id = "b1" } } }:advance(60)
+    local c = t.cluster
+    assert.same({ joined, 5 }, { c:member("d").status_since, c:member("e").status_since })
+    assert.is_nil(c:member("b1").status_since)
+  end)
+end)
+
+describe("a replica that is being replaced", function()
+  it("catches up while the new one is still being copied", function()
+    local c = veena.cluster{ members = { "a", "b", "c" }, topics = { { name = "t", partitions = 1, replicas = 2 } },
+      assignments = { { topic = "t", partition = 0, owner_id = "a",
+        replicas = { { id = "a" }, { id = "b", in_sync = false }, { id = "c", coming = true, replaces = "b" } } } } }
+    local function in_sync(step)
+      local states = {}
+      for _, r in ipairs(c:after(step):assignment("t", 0).replicas) do
+        states[r.id] = r.in_sync
+      end
+      return states
+    end
+    assert.same({ a = true, b = true, c = false }, in_sync{ complete = true, stalled = { "c" } })
+    assert.same({ a = true, b = true, c = false }, in_sync{ complete = true, unfinished = { ["t/0"] = true } })
+    assert.same({ a = true, c = true }, in_sync{ complete = true })
+  end)
+end)

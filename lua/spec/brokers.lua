@@ -18,6 +18,8 @@ local leader = require "veena.spec.leader"
 ---@field growth? number fraction by which partitions grow in an hour
 ---@field stall? number fraction of copies that stall
 ---@field stall_s? number how long they stall
+---@field warm_up? number factor of a partition's numbers, other than `bytes`, when it has come to a new owner
+---@field warm_up_s? number for how long
 ---@field max_disk? number a copy onto a fuller disk is recorded as an overfill
 
 -- Each option's default, minimum and maximum.
@@ -25,6 +27,7 @@ local OPTIONS = {
   seed = { 1, 0, 2 ^ 53 }, copy_rate = { 100e6, 1, math.huge }, keep_s = { 600, 0, 86400 }, report_s = { 30, 1, 86400 },
   late_s = { 0, 0, 86400 }, loss = { 0, 0, 1 }, noise = { 0, 0, 1 }, size_noise = { 0, 0, 1 }, growth = { 0, 0, 10 },
   stall = { 0, 0, 1 }, stall_s = { 900, 0, math.huge }, max_disk = { 0.85, 0, 1 },
+  warm_up = { 1, 0, 1000 }, warm_up_s = { 60, 0, 86400 },
 }
 local SETTABLE = { mute = "boolean", stalled = "boolean", down = "boolean", capacity = "number",
   other_bytes = "number" }
@@ -67,18 +70,47 @@ end
 
 -- ---- the truth ----
 
-local function without_age(stats)
+---An average is closer to the truth than the last report is.
+---@param record { stats?: table<string, number>, smoothed?: table<string, number> } a member or an assignment
+---@return table<string, number>?
+local function read_truth(record)
+  local stats = record.smoothed or record.stats
   if stats then
     stats.age_s = nil
   end
   return stats
 end
 
+---Returns a partition's true numbers at this time. Its size is not among them.
+---@param p veena.Stored
+---@return table<string, number>
+local function find_load(self, p)
+  local age_s = self.disks.now - p.owned_at
+  local is_warming_up = age_s < self.options.warm_up_s and self.options.warm_up ~= 1
+  if not (is_warming_up or p.load_at) then
+    return p.stats or {}
+  end
+  local given = {}
+  if p.load_at then
+    given = p.load_at(age_s)
+  end
+  if type(given) ~= "table" then
+    error(("brokers: the function for the load of %s must return a table of numbers"):format(p.name), 0)
+  end
+  local load = {}
+  for _, source in ipairs{ p.stats or {}, given } do
+    for name, value in pairs(source) do
+      load[name] = is_warming_up and value * self.options.warm_up or value
+    end
+  end
+  return load
+end
+
 local function add_partitions(self, topic)
   for _, a in ipairs(self.cluster:assignments(topic)) do
     local p = self.disks:follow(a)
     if a.stats and not p.stats then
-      p.stats = without_age(a.stats)
+      p.stats = read_truth(a)
       self.disks:resize(p, a.stats.bytes or 0)
     end
   end
@@ -87,7 +119,7 @@ end
 -- Space that the member's partitions do not explain is other data.
 local function read_member(self, m)
   local disk = self.disks.by_id[m.id]
-  disk.down, disk.stats = m.status ~= "alive", without_age(m.stats)
+  disk.down, disk.stats = m.status ~= "alive", read_truth(m)
   if m.stats then
     disk.capacity, disk.other_bytes = m.stats.capacity, 0
     disk.other_bytes = math.max(0, (m.stats.bytes or 0) - self.disks:used(disk))
@@ -131,11 +163,16 @@ end
 ---Changes the true numbers of a partition. Its leader's next report has them.
 ---@param topic string
 ---@param partition integer
----@param stats table<string, number>
+---@param stats table<string, number>|fun(age_s: number): table<string, number> a function gets the time on its owner
 function Brokers:set_load(topic, partition, stats)
   local p = self.disks.by_name[topic .. "/" .. partition]
     or error(("brokers: no partition %s/%d"):format(topic, partition), 0)
   p.stats = p.stats or {}
+  if type(stats) == "function" then
+    p.load_at = stats
+    return
+  end
+  p.load_at = nil
   for name, value in pairs(stats) do
     p.stats[name] = value
   end
@@ -164,7 +201,7 @@ function Brokers:load(id, metric, only_led)
   local disk, sum = find_disk(self, id), 0
   for _, p in ipairs(self.disks.partitions) do
     if p.owner == disk or p.holders[disk] and not only_led then
-      sum = sum + (metric == "bytes" and p.size * self.disks.growth or p.stats and p.stats[metric] or 0)
+      sum = sum + (metric == "bytes" and p.size * self.disks.growth or find_load(self, p)[metric] or 0)
     end
   end
   return sum
@@ -224,7 +261,8 @@ local function send_reports(self)
     local report = p.stats and due[p.owner]
     if report then
       local bytes = p.stats.bytes and blur(self, p.size * disks.growth, options.size_noise)
-      report[#report + 1] = { topic = p.topic, partition = p.partition, stats = measure(self, p.stats, bytes) }
+      local stats = measure(self, find_load(self, p), bytes)
+      report[#report + 1] = { topic = p.topic, partition = p.partition, stats = stats }
     end
   end
 end

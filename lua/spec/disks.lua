@@ -25,6 +25,8 @@
 ---@field size number its bytes before any growth
 ---@field holders table<veena.Disk, true>
 ---@field owner? veena.Disk
+---@field owned_at number when it came to that owner; -math.huge if it was there from the start
+---@field load_at? fun(age_s: number): table<string, number> overrides `stats`, by the time on its owner
 ---@field copy? { to: veena.Disk, done: number, stall_s: number, is_repair: boolean, overfill: table? }
 ---@field is_active? boolean it is listed in `active`
 
@@ -98,7 +100,8 @@ function Disks:follow(a)
   local name = a.topic .. "/" .. a.partition
   local p = self.by_name[name]
   if not p then
-    p = { topic = a.topic, partition = a.partition, name = name, size = 0, holders = {} }
+    p = { topic = a.topic, partition = a.partition, name = name, size = 0, holders = {}, owned_at = -math.huge,
+      owner = self.by_id[a.owner_id] }
     self.partitions[#self.partitions + 1], self.by_name[name] = p, p
   end
   local holders, target, is_repair, is_changing = read_replicas(self, a)
@@ -121,6 +124,9 @@ function Disks:follow(a)
   for disk in pairs(holders) do
     disk.stored = disk.stored + p.size
     drop_kept(disk, p)
+  end
+  if p.owner ~= self.by_id[a.owner_id] then
+    p.owned_at = self.now
   end
   p.holders, p.owner = holders, self.by_id[a.owner_id]
   if is_changing and not p.is_active then

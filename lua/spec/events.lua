@@ -8,7 +8,7 @@ local controller = require "veena.spec.controller"
 ---@field silent string[] members that send no heartbeats
 ---@field slow table members that hold up writes, as cluster:after takes them
 ---@field stalled string[] members that receive no data; only for ideal brokers
----@field leaving string[] workers that have stopped, and still hand over their shards
+---@field departures table<string, string> what each worker that has stopped is doing, as the reason of a move says it
 ---@field now_s number since the run began
 ---@field fault_s number when the faults last changed
 local Events = {}
@@ -43,40 +43,46 @@ local function contains(list, id)
   return false
 end
 
----A cluster would place the shards of a dead worker as soon as another one runs. Here they stay with the dead worker,
----which therefore returns for long enough to hand them over.
-local function resume_handovers(run)
-  local owners = {}
-  for _, id in ipairs(run.silent) do
-    local m = run.cluster:member(id)
-    if m and m.kind == "worker" and m.status ~= "alive" and m.draining and run.cluster:counts(id).owned > 0 then
-      table.insert(owners, id)
-    end
+---Returns the record that replaces a member. One that joins has that time, and one that is down stays so.
+---@param given table|string a member as cluster:with takes it
+---@return any record
+---@return boolean has_stopped the member is a broker that awaits its verdict
+local function complete_member(run, given)
+  if type(given) == "string" then
+    given = { id = given }
+  elseif type(given) ~= "table" or type(given.id) ~= "string" then
+    return given, false -- cluster:with reports what is wrong with it.
   end
-  for _, id in ipairs(owners) do
-    remove(run.silent, id)
-    table.insert(run.leaving, id)
+  local old = run.cluster:member(given.id)
+  local record = {}
+  local is_down = old and (contains(run.silent, old.id) or run.departures[old.id] ~= nil)
+  if not old then
+    record.status_since = math.floor(run.cluster.now)
+  elseif is_down then
+    record = { status = old.status, last_heartbeat = old.last_heartbeat, draining = old.draining }
   end
-  if owners[1] then
-    controller.tick(run.cluster, { alive = owners, silent = run.silent })
+  for name, value in pairs(given) do
+    record[name] = value
   end
+  return record, is_down and old.awaits_verdict == true
 end
 
----Adds or replaces records, as cluster:with does. A member that is down stays so.
+---Adds or replaces records, as cluster:with does.
 ---@param records { members?: table[], topics?: table[], settings?: table }
 function Events:change(records)
-  local changed, stopped = { members = records.members and {} }, {}
+  local changed = {}
+  local stopped = {}
   for name, value in pairs(records) do
-    changed[name] = changed[name] or value
+    changed[name] = value
   end
-  for i, given in ipairs(records.members or {}) do
-    local is_down = type(given) == "table" and (contains(self.silent, given.id) or contains(self.leaving, given.id))
-    local old = is_down and self.cluster:member(given.id)
-    changed.members[i] = old and { status = old.status, last_heartbeat = old.last_heartbeat, draining = old.draining }
-      or given
-    stopped[#stopped + 1] = old and old.awaits_verdict and old.id or nil
-    for name, value in pairs(old and given or {}) do
-      changed.members[i][name] = value
+  if type(records.members) == "table" and records.members[1] then
+    changed.members = {}
+    for i, given in ipairs(records.members) do
+      local record, has_stopped = complete_member(self, given)
+      changed.members[i] = record
+      if has_stopped then
+        table.insert(stopped, record.id)
+      end
     end
   end
   self.cluster:with(changed, true)
@@ -84,7 +90,6 @@ function Events:change(records)
   if stopped[1] then
     controller.tick(self.cluster, { stopped = stopped, silent = self.silent })
   end
-  resume_handovers(self)
 end
 
 ---Lets another voter lead if the Raft leader is silent and a majority is not.
@@ -102,63 +107,29 @@ function Events:elect_server()
   end
 end
 
-local function is_worker(run, id)
-  return run.cluster:member(id).kind == "worker"
-end
-
----Lets members stop, start or crash, while no time passes. A worker has no data to keep, so its stop is a drain.
+---Lets members stop, start or crash, while no time passes. A worker that stops keeps sending heartbeats while it hands
+---over its shards.
 ---@param events { stopped?: string[], alive?: string[], crashed?: string[], draining?: string[] }
 function Events:apply_events(events)
-  local step = { stopped = {}, staying = {}, draining = { table.unpack(events.draining or {}) }, alive = events.alive,
-    crashed = events.crashed, silent = self.silent }
   for _, name in ipairs{ "stopped", "alive", "crashed" } do
     for _, id in ipairs(events[name] or {}) do
+      local is_worker = self.cluster:member(id).kind == "worker"
+      local falls_silent = name == "stopped" and not is_worker
       remove(self.silent, id)
-      remove(self.leaving, id)
-      if is_worker(self, id) and name == "stopped" then
-        table.insert(self.leaving, id)
-        table.insert(step.draining, id)
-      elseif is_worker(self, id) then
-        table.insert(step.staying, id)
-      elseif name == "stopped" then
+      self.departures[id] = nil
+      if falls_silent then
         table.insert(self.silent, id)
-        table.insert(step.stopped, id)
+      elseif name == "stopped" then
+        self.departures[id] = "has stopped"
       end
       if self.brokers then
-        self.brokers:set_down(id, name == "stopped")
+        self.brokers:set_down(id, falls_silent)
       end
     end
   end
   self.fault_s = self.now_s
-  controller.tick(self.cluster, step)
-  if step.staying[1] then
-    resume_handovers(self)
-  end
-end
-
----A silent worker loses its shards when its lease ends.
----@return boolean any has expired
-function Events:expire_workers()
-  local expired = {}
-  for _, id in ipairs(self.silent) do
-    local m = self.cluster:member(id)
-    if m and m.kind == "worker" and m.status == "alive" and m.silent_s >= self.cluster:setting("failover_after_s") then
-      table.insert(expired, id)
-    end
-  end
-  if expired[1] then
-    self:apply_events{ stopped = expired }
-  end
-  return expired[1] ~= nil
-end
-
----Call this after a plan that has changed nothing. The shards that are left on a stopped worker then have no successor.
-function Events:dismiss_workers()
-  if self.leaving[1] and not self.cluster:moves()[1] then
-    table.move(self.leaving, 1, #self.leaving, #self.silent + 1, self.silent)
-    controller.tick(self.cluster, { dead = self.leaving, silent = self.silent })
-    self.leaving = {}
-  end
+  controller.tick(self.cluster, { stopped = events.stopped, draining = events.draining, alive = events.alive,
+    crashed = events.crashed, silent = self.silent })
 end
 
 return Events

@@ -25,6 +25,8 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field has_looked boolean the members had acted, so the liveness policy was due
 ---@field intents table[] moves and verdicts that took effect, and intents with the code for which they were `refused`
 ---@field leader_changes integer
+---@field deferred_moves integer moves of shards that the plan wanted, and the core's pacing put off
+---@field is_continuation? boolean the plan only went on with moves that an earlier pass had to put off
 ---@field reason? string that of the plan, if there was one
 ---@field reasons? table<string, string> why the liveness policy leaves each suspect alone
 ---@field logs string[]
@@ -37,6 +39,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field deadline_ms? number no further pass starts after this value of veena.now_ms()
 ---@field policies table<string, userdata> by kind
 ---@field sees_dead? boolean the liveness policy has a rule for dead members
+---@field owed_moves integer how many of the moves that the last pass wanted have yet to start
 ---@field report table
 ---@field progress fun(changes: integer)
 ---@field observe? fun(turn: veena.Turn)
@@ -100,8 +103,8 @@ end
 ---@param progress? fun(changes: integer)
 ---@return veena.Run
 function leader.new(policies, cluster, progress)
-  local run = { policies = {}, cluster = cluster, silent = {}, slow = {}, stalled = {}, leaving = {}, paused = {},
-    now_s = 0, fault_s = 0, progress = progress or function() end,
+  local run = { policies = {}, cluster = cluster, silent = {}, slow = {}, stalled = {}, departures = {}, paused = {},
+    owed_moves = 0, now_s = 0, fault_s = 0, progress = progress or function() end,
     report = { moves = {}, bytes = 0, unsized_moves = 0, leader_changes = 0, removed_replicas = 0, refused = {},
       passes = 0, converged = false, reason = "", verdicts = {}, reasons = {}, refused_verdicts = {} } }
   local given = leader.sort_by_kind(policies)
@@ -146,13 +149,29 @@ end
 
 -- ---- the report ----
 
+---The cluster knows only that a shard has no worker, or that its worker is leaving. The run knows the event.
+---@return string?
+local function explain_move(run, intent)
+  if run.departures[intent.from] then
+    return intent.from .. " " .. run.departures[intent.from]
+  elseif intent.kind == "placement" then
+    return intent.from .. " has failed"
+  end
+  return intent.reason
+end
+
 local function record_move(run, intent)
   local report, stats = run.report, run.cluster:assignment(intent.topic, intent.partition).stats
   local bytes = stats and stats.bytes
   table.insert(report.moves, { topic = intent.topic, partition = intent.partition, from = intent.from, to = intent.to,
-    bytes = bytes, reason = intent.reason })
+    bytes = bytes, reason = explain_move(run, intent) })
   report.bytes = report.bytes + (bytes or 0)
   report.unsized_moves = report.unsized_moves + (bytes and 0 or 1)
+end
+
+---A group of workers ends with its last member, and then gets no plan.
+local function has_no_worker(c)
+  return c:returning() ~= nil and not c:members{ status = "alive" }[1]
 end
 
 local function record_refusal(report, intent)
@@ -188,6 +207,20 @@ local function record_intent(run, intent)
   end
 end
 
+---The core starts only a few moves of shards at a time. The plans that it takes to start as many as one pass wanted
+---belong to that pass, so that a limit on passes does not depend on the pacing.
+---@param turn veena.Turn
+---@param started integer the moves that this plan started
+local function count_pass(run, turn, started)
+  turn.is_continuation = run.owed_moves > 0
+  if turn.is_continuation then
+    run.owed_moves = math.min(run.owed_moves - math.max(started, 1), turn.deferred_moves)
+  else
+    run.owed_moves = turn.deferred_moves
+    run.report.passes = run.report.passes + 1
+  end
+end
+
 ---Runs the controllers until they have nothing left to do at this instant.
 ---@param options? veena.TurnOptions
 ---@return veena.Turn
@@ -195,6 +228,7 @@ function Run:turn(options)
   options = options or {}
   options.paused, options.lists_touched = self.paused, self.brokers ~= nil
   local report, turn = self.report, controller.turn(self.cluster, self.policies, options)
+  local earlier_moves = #report.moves
   for _, intent in ipairs(turn.intents) do
     record_intent(self, intent)
   end
@@ -203,7 +237,10 @@ function Run:turn(options)
     report.reasons = turn.reasons or {}
   end
   if options.plans then
-    report.passes = report.passes + 1
+    count_pass(self, turn, #report.moves - earlier_moves)
+    if not turn.reason and has_no_worker(self.cluster) then
+      turn.reason = "no worker is running"
+    end
     report.reason = turn.reason or self.cluster:setting("max_moves") == 0 and "max_moves is 0" or report.reason
   end
   if self.brokers then
@@ -223,13 +260,13 @@ end
 local function awaits_verdict(run)
   for _, id in ipairs(run.silent) do
     local m = run.cluster:member(id)
-    if m and (m.status == "alive" or m.awaits_verdict or run.sees_dead) then
+    if m and (m.status == "alive" or m.awaits_verdict or run.sees_dead and m.kind ~= "worker") then
       return true
     end
   end
   for key, value in pairs(run.slow) do
     local m = run.cluster:member(type(key) == "string" and key or value)
-    if m and not (m.withheld and m.withheld.in_sync) then
+    if m and m.kind ~= "worker" and not (m.withheld and m.withheld.in_sync) then
       return true
     end
   end
@@ -276,8 +313,7 @@ function Run:advance(seconds)
     end
     tick(self, step, completes)
     left, completes = left - step, false
-    local has_expired = self:expire_workers()
-    if self:turn().has_changed or has_expired then
+    if self:turn().has_changed then
       return true
     end
   until left <= 0
@@ -293,6 +329,8 @@ end
 local function pace_ideal(run, limits, turn, idle)
   if limits.run_s then -- A spec looks at single seconds.
     return (idle == 0 or turn.awaits_handover) and 1 or PASS_S
+  elseif idle == 0 and (turn.is_continuation or run.owed_moves > 0) then
+    return 1 -- The leader plans again as soon as a shard has started.
   elseif idle == 0 and next(run.slow) then
     return 0 -- The changes must end before the slow broker's next trial.
   end
@@ -334,10 +372,12 @@ function Run:settle(limits)
     return self.now_s - busy_at >= idle_s and not report.reason:find("^searching")
   end
   self.deadline_ms = limits.deadline_ms or self.deadline_ms
-  for _ = 1, limits.passes or limits.run_s and math.maxinteger or brokers and TIMED_PASSES or IDEAL_PASSES do
+  local passes_before = report.passes
+  local passes = limits.passes or limits.run_s and math.maxinteger or brokers and TIMED_PASSES or IDEAL_PASSES
+  while report.passes - passes_before < passes or self.owed_moves > 0 do
     local turn = self:turn{ plans = true }
-    if not turn.has_changed then
-      self:dismiss_workers()
+    if not turn.has_changed and controller.dismiss_workers(self.cluster) then -- Their shards have no successor.
+      decided = true
     end
     idle = (turn.has_changed or decided) and 0 or idle + 1
     local is_busy, step = idle == 0 or brokers and brokers:next_copy_s(), pace(self, limits, turn, idle)

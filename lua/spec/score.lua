@@ -1,6 +1,8 @@
 -- veena.score(cluster, { site_tag = "rack" }): measure the balance and availability of a cluster.
 -- docs/reference/simulation.md describes the result.
 
+local controller = require "veena.spec.controller"
+
 ---@class veena.MemberScore
 ---@field id string
 ---@field state "up"|"down"|"draining"|"cordoned"
@@ -87,7 +89,8 @@ return function(c, options)
         count("below_min_in_sync", in_sync < (topic.min_in_sync or 1))
         count("site_violations", count_sites(holders) < math.min(#holders, sites))
       end
-      if a.state ~= "unplaced" and (not owner or owner.state == "down") then
+      local has_had_owner = a.state ~= "unplaced" or controller.has_lost_worker(c, a.topic, a.partition)
+      if has_had_owner and (not owner or owner.state == "down") then
         table.insert(score.offline_partitions, a.topic .. "/" .. a.partition)
       end
     end

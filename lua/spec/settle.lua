@@ -37,14 +37,18 @@ return function(policies, c, options)
   local run, moves, last_change, result = leader.new(policies, controller.copy(c)), {}, 0, c
   local plans, silent = policies.rebalance ~= nil or policies.placement == nil, leader.list_silent(c)
   run.paused.liveness = true
-  for pass = 1, limit do
+  local pass = 0
+  while pass < limit or run.owed_moves > 0 do
+    if run.owed_moves == 0 then
+      pass = pass + 1
+    end
     local turn = run:turn{ plans = plans, skip_s = PASS_S }
-    if pass == 1 and not turn.has_changed and has_copies(c) then
+    if pass == 1 and last_change == 0 and not turn.has_changed and has_copies(c) then
       controller.tick(run.cluster, { complete = true, silent = silent })
       turn, result = run:turn{ plans = plans, skip_s = PASS_S }, run.cluster
     end
     list_moves(run, #moves + 1, moves)
-    if turn.has_changed then
+    if turn.has_changed or controller.dismiss_workers(run.cluster) then
       last_change, result = pass, run.cluster
     elseif not (turn.awaits_handover and pass == last_change + 1) then
       return result, last_change, moves

@@ -57,7 +57,7 @@ local function new_members(c, scenario, site_tag)
     repeat
       number = number + 1
     until not c:member("new-" .. number)
-    members[i] = { id = "new-" .. number, kind = "broker", tags = tags, status_since = math.floor(c.now),
+    members[i] = { id = "new-" .. number, kind = "broker", tags = tags,
       stats = site.capacity and { bytes = 0, capacity = site.capacity } }
   end
   return members
@@ -174,6 +174,9 @@ end
 local function restart_members(run, ids, scenario, site_tag)
   run:turn() -- Partitions without an owner are placed first.
   run:apply_events{ stopped = ids }
+  for _, id in ipairs(ids) do
+    run.departures[id] = run.departures[id] and "is restarting"
+  end
   run:turn()
   local first = score(run, run.cluster, site_tag)
   run:settle{ run_s = scenario.down_s or DOWN_S, deadline_ms = scenario.deadline_ms }

@@ -6,6 +6,7 @@
 --
 -- The leader's own controllers run, as in veena.simulate, and the brokers are ideal.
 
+local controller = require "veena.spec.controller"
 local leader = require "veena.spec.leader"
 local veena = require "veena.spec"
 
@@ -126,6 +127,21 @@ end
 ---@return veena.Timeline
 function Timeline:with(records)
   place_first(self.run):change(records)
+  return self
+end
+
+---Changes some of a partition's numbers. The policies see them at once, as the average of its reports.
+---@param topic string
+---@param partition integer
+---@param stats table<string, number>
+---@return veena.Timeline
+function Timeline:set_load(topic, partition, stats)
+  if type(topic) ~= "string" or math.type(partition) ~= "integer" or type(stats) ~= "table" then
+    error('timeline: set_load takes a topic, a partition and numbers, as in t:set_load("t", 0, { cpu = 2 })', 2)
+  elseif not self.cluster:assignment(topic, partition) then
+    error(("timeline: no partition %s/%d"):format(topic, partition), 2)
+  end
+  controller.set_load(self.cluster, { topic = topic, partition = partition, stats = stats })
   return self
 end
 

@@ -6,8 +6,6 @@ local veena = require "veena.spec"
 
 local workers = {}
 
-local EVENT_TEXTS = { fail = "has failed", stop = "has stopped", restart = "is restarting" }
-
 ---@param group table
 ---@return string[]
 function workers.topics(group)
@@ -92,19 +90,15 @@ function workers.check_rules(policies, groups)
   return warnings
 end
 
--- Returns the selectors that are left for the brokers. `reasons` gets what happens to each worker, by its id.
-local function share_selectors(list, brokers, groups, scenarios, field, reasons)
+-- Gives each group's scenario the selectors that match its workers, and returns those that are left for the brokers.
+local function share_selectors(list, brokers, groups, scenarios, field)
   local left = {}
   for _, selector in ipairs(list or {}) do
     local is_used = false
     for i, group in ipairs(groups) do
-      local ids = selectors.match(group, selector)
-      if ids[1] then
-        table.insert(scenarios[i][field == "restart" and field or "drain"], selector)
+      if selectors.match(group, selector)[1] then
+        table.insert(scenarios[i][field], selector)
         is_used = true
-      end
-      for _, id in ipairs(EVENT_TEXTS[field] and ids or {}) do
-        reasons[id] = reasons[id] or id .. " " .. EVENT_TEXTS[field]
       end
     end
     if selectors.match(brokers, selector)[1] then
@@ -116,32 +110,20 @@ local function share_selectors(list, brokers, groups, scenarios, field, reasons)
   return left
 end
 
----The policy sees each event as a drain, so its reasons must be corrected.
----@param report table
----@param reasons table<string, string> by the worker's id
-local function correct_reasons(report, reasons)
-  local pattern = "(%S+) is draining"
-  report.reason = report.reason:gsub(pattern, reasons)
-  for _, move in ipairs(report.moves) do
-    move.reason = move.reason and move.reason:gsub(pattern, reasons)
-  end
-end
-
----Like veena.simulate, but the report also has `workers`: one report for each group, with its `topics`. A worker that
----fails or stops is simulated as a drain, because its shards have no data to lose.
+---Like veena.simulate, but the report also has `workers`: one report for each group, with its `topics`.
 ---@param policies table<string, userdata> by kind
 ---@param brokers table
 ---@param groups table[] test clusters
 ---@param scenario veena.Scenario loses the selectors that match only workers
 ---@return table report, table cluster
 function workers.simulate(policies, brokers, groups, scenario)
-  local scenarios, reasons = {}, {}
+  local scenarios = {}
   for i = 1, #groups do
-    scenarios[i] = { drain = {}, restart = {}, down_s = scenario.down_s, passes = scenario.passes,
-      wait_s = scenario.wait_s, deadline_ms = scenario.deadline_ms }
+    scenarios[i] = { drain = {}, fail = {}, stop = {}, restart = {}, down_s = scenario.down_s,
+      passes = scenario.passes, wait_s = scenario.wait_s, deadline_ms = scenario.deadline_ms }
   end
   for _, field in ipairs{ "drain", "fail", "stop", "restart" } do
-    scenario[field] = scenario[field] and share_selectors(scenario[field], brokers, groups, scenarios, field, reasons)
+    scenario[field] = scenario[field] and share_selectors(scenario[field], brokers, groups, scenarios, field)
   end
   local report, final = veena.simulate(policies, brokers, scenario)
   if groups[1] and report.quorum then
@@ -153,7 +135,6 @@ function workers.simulate(policies, brokers, groups, scenario)
     for i, group in ipairs(groups) do
       report.workers[i] = veena.simulate(tolerant, group, scenarios[i])
       report.workers[i].topics = workers.topics(group)
-      correct_reasons(report.workers[i], reasons)
     end
   end
   return report, final

@@ -287,6 +287,7 @@ static int apply_entry(struct fsm *f, struct store_txn *txn, const struct entry 
 	struct fsm_work *w = &f->work;
 	struct fsm_state *s = &w->state;
 	struct apply a = { .reports = f->reports,
+		           .describes_workers = f->describes_workers,
 		           .txn = txn,
 		           .arena = &f->arena,
 		           .index = entry->index,

@@ -149,6 +149,7 @@ static struct fsm *fsm_new(const struct fsm_options *o)
 	struct fsm *f = mem_zalloc(sizeof(*f));
 	f->max_entry_type = o->max_entry_type && o->max_entry_type < COMMAND_MAX ? o->max_entry_type : COMMAND_MAX;
 	f->ignores_pauses = o->ignores_pauses;
+	f->describes_workers = o->describes_workers;
 	int rc = pthread_mutex_init(&f->readers_lock, NULL);
 	assert(rc == 0);
 	rc = pthread_mutex_init(&f->members_lock, NULL);

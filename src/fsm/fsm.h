@@ -142,6 +142,9 @@ struct fsm_options {
 	size_t changes_bytes;    /* memory for the list of changes; 0 = 4 MiB; see fsm/changes/changes.h */
 	raft_index start_index;  /* scratch stores that hold nothing: everything up to here counts as applied */
 	bool ignores_pauses;     /* for previews, which also show what a paused policy would do */
+	/* For the test kit, whose specs choose the ids of workers and keep using them. A worker's record can then be
+	 * written like a broker's, stays as a dead member when the worker ends, and may register again. */
+	bool describes_workers;
 };
 
 /* Newest entry type this build can apply. Any thread. */

@@ -116,6 +116,7 @@ struct apply {
 	struct fsm_hint *hint;
 	struct fsm_work *work;
 	struct fsm_reports *reports; /* may be NULL; no result or stored byte may depend on it */
+	bool describes_workers;      /* as in struct fsm_options */
 	struct seal *seals;          /* of the entry so far, in its arena */
 	struct buf value;            /* scratch of the put calls; owned */
 	struct err err;              /* sentence of a failure that is not the store's */
@@ -299,6 +300,7 @@ struct fsm {
 	struct store *store;
 	uint32_t max_entry_type;
 	bool ignores_pauses;
+	bool describes_workers;
 
 	/* apply thread */
 	struct fsm_state state; /* as committed */

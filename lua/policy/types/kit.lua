@@ -111,6 +111,7 @@ local KIT = [[
 ---@field recover fun(self, id: string): spec.Timeline
 ---@field drain fun(self, id: string): spec.Timeline
 ---@field with fun(self, records: spec.Records): spec.Timeline
+---@field set_load fun(self, topic: string, partition: integer, stats: table<string, number>): spec.Timeline
 ---@field cluster spec.Cluster
 ---@field report spec.Report
 
@@ -212,6 +213,8 @@ local KIT = [[
 ---@field stall? number
 ---@field stall_s? number
 ---@field keep_s? number
+---@field warm_up? number
+---@field warm_up_s? number
 ---@field growth? number
 ---@field report_s? number
 ---@field late_s? number
@@ -232,7 +235,7 @@ local KIT = [[
 ---@field run fun(self, policies: spec.Policies, seconds: number): spec.Report
 ---@field settle fun(self, policies: spec.Policies, limits?: { limit_s: number?, quiet_s: number? }): spec.Report
 ---@field set fun(self, id: string, state: spec.BrokerState)
----@field set_load fun(self, topic: string, partition: integer, stats: table<string, number>)
+---@field set_load fun(self, topic: string, partition: integer, stats: table<string, number>|fun(age_s: number): table)
 ---@field apply fun(self, intents: table[])
 ---@field with fun(self, records: spec.Records)
 ---@field after fun(self, step: spec.Step)

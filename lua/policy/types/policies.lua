@@ -24,6 +24,7 @@ local POLICIES = [[
 ---@field demoted? true
 ---@field withheld? liveness.Withheld
 ---@field awaits_verdict? true it has stopped cleanly, and the liveness policy has not returned `dead` yet
+---@field stopping? true it is a worker that shuts down, and hands over its shards
 ---@field site? string
 ---@field pool string
 ---@field draining boolean

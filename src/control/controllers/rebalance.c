@@ -94,9 +94,11 @@ static void run_plan(struct passes *p, struct view_scope *scope)
 	}
 	if (scope) {
 		scope->is_settled = scope->moves == 0 && !has_valid_intent(&plan);
+		const size_t wanted = plan.count;
 		pacing_trim_plan(&lv->view, &lv->arena, &plan);
+		p->deferred_moves += wanted - plan.count;
 	}
-	if (scope && plan.count == 0)
+	if (scope && plan.count == 0 && !p->has_only_workers)
 		return; /* The last empty plan on record explains the brokers. */
 	decision_begin_plan(p, &plan, began_ns);
 	/* What cannot be proposed now is planned again once the others are applied. */
@@ -121,7 +123,9 @@ void rebalance_turn(struct passes *p)
 	p->wanted[POLICY_REBALANCE] = false;
 	if (lv->view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
 		return;
-	run_plan(p, NULL);
+	p->deferred_moves = 0;
+	if (!p->has_only_workers)
+		run_plan(p, NULL);
 	const struct cluster_view brokers = lv->view;
 	struct view_scope *scopes = view_list_scopes(&brokers, STR_LIT(""), &lv->arena);
 	for (struct view_scope *s = scopes; s; s = s->next) {

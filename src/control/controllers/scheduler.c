@@ -42,6 +42,7 @@ void passes_init(struct passes *p, const struct passes_options *o)
 	lane_init(&p->lane, o->shared, o->policies);
 	p->heartbeats = o->heartbeats;
 	p->is_failover = o->is_failover;
+	p->has_only_workers = o->has_only_workers;
 	p->plan_window = o->plan_window ? o->plan_window : PASS_PROPOSALS_MAX;
 	p->sweep_window = o->sweep_window ? o->sweep_window : PASS_PROPOSALS_MAX;
 	p->sent_count = p->plan_window + 3 * PASS_PROPOSALS_MAX;

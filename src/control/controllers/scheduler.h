@@ -13,6 +13,7 @@ struct passes_options {
 	bool is_failover;
 	/* How many entries a plan and a sweep may have in flight. 0 selects PASS_PROPOSALS_MAX. */
 	uint32_t plan_window, sweep_window;
+	bool has_only_workers; /* It is a test cluster of one group of workers, so the brokers get no plan. */
 };
 
 void passes_init(struct passes *p, const struct passes_options *o);

@@ -98,6 +98,8 @@ struct passes {
 	struct pass_sent *sent;                       /* a ring with more slots than can be outstanding */
 	uint32_t sent_count, sent_next;
 	uint32_t plan_window, sweep_window; /* see struct passes_options */
+	bool has_only_workers;              /* the same */
+	size_t deferred_moves;              /* of shards, that the last plans wanted and the pacing put off */
 	enum pass_planning planning;
 	uint64_t decision;   /* whose intents are being proposed */
 	size_t said;         /* of them so far */

@@ -52,7 +52,6 @@ void spec_drop_entries(struct spec_cluster *c)
 		slab_unref(spec_entry_at(c, i));
 	c->entry_count = 0;
 	buf_fini(&c->entries);
-	buf_fini(&c->topics);
 	buf_fini(&c->tracked);
 	arena_fini(&c->step);
 	entry_builder_fini(&c->builder);
@@ -79,9 +78,11 @@ static int cluster_gc(lua_State *L)
 	worklists_clear(&c->worklists);
 	arena_fini(&c->arena);
 	arena_fini(&c->scratch);
+	arena_fini(&c->scope_arena);
 	buf_fini(&c->log);
 	buf_fini(&c->json);
 	buf_fini(&c->registrations);
+	buf_fini(&c->topics);
 	mem_free(c);
 	return 0;
 }
@@ -172,6 +173,7 @@ void spec_open_store(lua_State *L, struct spec_cluster *c, struct spec_cluster *
 		.start_index = applied,
 		.changes_bytes = 1u << 20,
 		.ignores_pauses = true,
+		.describes_workers = c->is_of_workers,
 	};
 	if (fsm_open(&o, &c->fsm, &e) != 0)
 		luaL_error(L, "%s", e.msg);
@@ -228,6 +230,8 @@ void spec_open_view(lua_State *L, struct spec_cluster *c)
 	c->view.log = &c->log;
 	c->view.worklists = &c->worklists;
 	c->view.ages_from_records = true;
+	if (c->is_of_workers)
+		spec_show_workers(L, c);
 }
 
 void spec_push_view(lua_State *L, struct spec_cluster *c, int box)
@@ -318,6 +322,9 @@ static LUA_JUMPS int spec_cluster_new(lua_State *L)
 	spec_open_view(L, c);
 	const raft_index described_index = c->view.index;
 	spec_complete_registrations(L, c);
+	if (c->is_of_workers)
+		spec_read_shards(L, c);
+	buf_fini(&c->topics);
 	spec_read_evidence(L, c);
 	spec_run_timeouts(L, c, false);
 	/* The index seeds a policy's random numbers, so it must be as described. */

@@ -64,10 +64,8 @@ static LUA_JUMPS void step_member(lua_State *L, struct spec_cluster *c, struct s
 	} else if ((is_listed(L, "alive", id) || str_is(m.status, MEMBER_ALIVE)) && !is_listed(L, "silent", id)) {
 		m.status = STR_LIT(MEMBER_ALIVE);
 		m.last_heartbeat = (int64_t)c->view.now_s;
-		const struct member_timing timing = view_timing(&from->view);
 		const struct cmd_broker_heartbeat beat = { m.id, m.last_heartbeat,
-			                                   broker.features & BROKER_LEASE ? timing.lease_ms
-			                                                                  : timing.legacy_lease_ms };
+			                                   spec_lease_ms(&from->view, broker.features) };
 		if (!fsm_broker_is_known(&broker) || broker.beside)
 			spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
 		if (fsm_broker_is_known(&broker) && !is_listed(L, "crashed", id)) /* Its next process registers. */
@@ -120,22 +118,16 @@ static LUA_JUMPS void complete_moves(lua_State *L, const struct step *step)
 	for (size_t i = 0; i < n; i++) {
 		struct spec_partition s;
 		spec_find_partition(L, c, from, all[i].topic, all[i].partition, &s);
-		if (is_working(L, step, s.owner.owner) && is_working(L, step, s.owner.target) &&
-		    !is_unfinished(L, all[i].topic, all[i].partition, s.owner.target))
+		if (!is_working(L, step, s.owner.owner) || !is_working(L, step, s.owner.target) ||
+		    is_unfinished(L, all[i].topic, all[i].partition, s.owner.target))
+			continue;
+		if (c->is_of_workers)
+			spec_release_shard(L, c, all[i].topic, all[i].partition);
+		else
 			spec_add_command(L, c, CMD_MOVE_COMPLETE,
 			                 &(struct cmd_move_complete){ all[i].topic, all[i].partition, s.owner.owner,
 			                                              s.owner.target });
 	}
-}
-
-/* It goes as soon as the copy made in its place is in sync. */
-static bool is_replaced(const struct fsm_replicas *set, struct str id)
-{
-	for (size_t i = 0; i < set->count; i++) {
-		if (str_eq(set->items[i].replaces, id))
-			return true;
-	}
-	return false;
 }
 
 /* A member without a session stays in the in-sync sets of a test cluster when it dies, so only live ones count. */
@@ -153,17 +145,36 @@ static bool is_kept_out(const struct spec_cluster *c, struct str topic, const st
 	return in_sync >= partition_set_aside_floor(topic_min_in_sync(&extra), stated, leader ? leader->features : 0);
 }
 
+static LUA_JUMPS bool can_catch_up(lua_State *L, const struct step *step, const struct view_partition *p,
+                                   const struct fsm_replica *r)
+{
+	return !r->in_sync && is_working(L, step, r->id) &&
+	       !(r->coming && is_unfinished(L, p->topic, p->partition, r->id)) &&
+	       !is_kept_out(step->from, p->topic, &p->set, r->id);
+}
+
+/* A replica goes as soon as the one that replaces it is in sync. Until then it catches up like any other. */
+static LUA_JUMPS bool is_about_to_go(lua_State *L, const struct step *step, const struct view_partition *p,
+                                     struct str id)
+{
+	for (const struct fsm_replica *r = p->set.items; r < p->set.items + p->set.count; r++) {
+		if (str_eq(r->replaces, id))
+			return r->in_sync || can_catch_up(L, step, p, r);
+	}
+	return false;
+}
+
 /* A live leader reports that every replica on a live member has caught up. Its report also ends eligibility. */
 static LUA_JUMPS void complete_partition(lua_State *L, const struct step *step, struct str topic, uint32_t p)
 {
 	struct spec_cluster *c = step->c, *from = step->from;
-	struct fsm_replicas set;
-	if (fsm_get_replicas(from->view.txn, topic, p, &set) != 0)
+	struct view_partition at;
+	at.topic = topic;
+	at.partition = p;
+	if (fsm_get_replicas(from->view.txn, topic, p, &at.set) != 0)
 		luaL_error(L, "the state could not be read");
-	for (const struct fsm_replica *r = set.items; r < set.items + set.count; r++) {
-		const bool catches_up = !r->in_sync && is_working(L, step, r->id) && !is_replaced(&set, r->id) &&
-		                        !(r->coming && is_unfinished(L, topic, p, r->id)) &&
-		                        !is_kept_out(from, topic, &set, r->id);
+	for (const struct fsm_replica *r = at.set.items; r < at.set.items + at.set.count; r++) {
+		const bool catches_up = can_catch_up(L, step, &at, r) && !is_about_to_go(L, step, &at, r->id);
 		struct spec_partition s;
 		if (!catches_up && !r->eligible)
 			continue;
@@ -276,14 +287,39 @@ static LUA_JUMPS void for_listed(lua_State *L, struct spec_cluster *c, const cha
 	lua_settop(L, STEP_TOP);
 }
 
-static LUA_JUMPS void send_reports(lua_State *L, struct spec_cluster *c)
+/* By row of the members. */
+static LUA_JUMPS const bool *list_running(lua_State *L, struct spec_cluster *c)
 {
 	const struct fsm_members *members = c->view.members;
 	bool *is_running = arena_alloc(&c->step, members->count + 1);
 	for (size_t i = 0; i < members->count; i++)
 		is_running[i] =
 		    fsm_member_is_serving(&members->rows[i]) && !is_listed(L, "silent", members->rows[i].id);
-	spec_send_reports(L, c, is_running);
+	return is_running;
+}
+
+static LUA_JUMPS void step_brokers(lua_State *L, struct spec_cluster *c)
+{
+	for_listed(L, c, "stopped", spec_stop_member);
+	for_listed(L, c, "crashed", spec_crash_member);
+	for_listed(L, c, "alive", spec_start_member);
+	spec_send_reports(L, c, list_running(L, c));
+}
+
+/* A handover takes three heartbeats: the target confirms it, the owner releases the shard, and the target runs it. */
+static LUA_JUMPS void step_workers(lua_State *L, const struct step *s, bool completes)
+{
+	struct spec_cluster *c = s->c;
+	spec_report_shards(L, c, list_running(L, c));
+	if (completes) {
+		complete_moves(L, &(struct step){ c, c, s->is_tick });
+		spec_commit_added(L, c);
+		spec_report_shards(L, c, list_running(L, c));
+	}
+	for_listed(L, c, "stopped", spec_stop_worker);
+	for_listed(L, c, "crashed", spec_crash_worker);
+	for_listed(L, c, "alive", spec_start_worker);
+	(void)spec_end_stops(L, c, true);
 }
 
 static LUA_JUMPS double advance_clock(lua_State *L, struct spec_cluster *c)
@@ -315,12 +351,12 @@ static LUA_JUMPS struct step take_step(lua_State *L, bool is_tick)
 	lua_getfield(L, STEP_ARGS, "complete");
 	const bool complete = lua_toboolean(L, -1);
 	lua_settop(L, STEP_TOP);
-	if (complete) {
+	if (complete && !c->is_of_workers) {
 		complete_moves(L, &s);
 		complete_copies(L, &s);
-		for (size_t i = 0; i < members->count; i++)
-			spec_renew_report(c, members->rows[i].id);
 	}
+	for (size_t i = 0; complete && i < members->count; i++)
+		spec_renew_report(c, members->rows[i].id);
 	for (size_t i = 0; i < members->count; i++)
 		step_member(L, c, s.from, members->rows[i].id);
 	step_leader(L, c);
@@ -329,10 +365,10 @@ static LUA_JUMPS struct step take_step(lua_State *L, bool is_tick)
 	spec_commit_step(L, c, s.from);
 
 	time_moves(L, &s, seconds);
-	for_listed(L, c, "stopped", spec_stop_member);
-	for_listed(L, c, "crashed", spec_crash_member);
-	for_listed(L, c, "alive", spec_start_member);
-	send_reports(L, c);
+	if (c->is_of_workers)
+		step_workers(L, &s, complete);
+	else
+		step_brokers(L, c);
 	return s;
 }
 

@@ -78,6 +78,24 @@ static void write_change(struct writing *out, const struct decision_intent *in)
 		json_field_bool(&out->w, "abort", true);
 }
 
+/* The placement of a shard that has lost its worker is a move to the reader of a report. Returns false for any other.
+ */
+static bool keep_takeover(struct writing *out, const struct decision_intent *in)
+{
+	if (out->draft->kind != POLICY_PLACEMENT)
+		return false;
+	const struct str from =
+	    spec_find_last_owner(out->draft->view, in->topic, (uint32_t)in->partition, &out->d->arena);
+	if (from.len == 0 || str_eq(from, in->member))
+		return false;
+	begin_intent(out, in->reason);
+	write_partition(out, in->topic, in->partition);
+	write_text(out, "to", in->member);
+	write_text(out, "from", from);
+	end_intent(out, NULL);
+	return true;
+}
+
 static void keep_intents(struct writing *out)
 {
 	const struct decision_draft *draft = out->draft;
@@ -86,7 +104,8 @@ static void keep_intents(struct writing *out)
 		if (in->verb == DECISION_WAIT)
 			continue;
 		if (!is_change && !in->code) {
-			out->position++;
+			if (!keep_takeover(out, in))
+				out->position++;
 			continue;
 		}
 		begin_intent(out, in->reason);

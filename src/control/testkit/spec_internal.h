@@ -26,8 +26,9 @@ struct spec_cluster {
 	char *path; /* of the scratch store while it has a name */
 	struct fsm *fsm;
 	struct fsm_reader reader;
-	struct arena arena;   /* what the view borrows */
-	struct arena scratch; /* the view's, of one method call */
+	struct arena arena;       /* what the view borrows */
+	struct arena scratch;     /* the view's, of one method call */
+	struct arena scope_arena; /* of the view's group of workers, until the view is opened again */
 	struct buf log;
 	struct buf json; /* one record on its way in */
 	struct entry_builder builder;
@@ -43,6 +44,7 @@ struct spec_cluster {
 	bool ignore_unknown;               /* skip unknown fields and settings: a server wrote the description */
 	bool follows;                      /* from another: records may be there already */
 	bool has_members;                  /* Its description has had one so far. */
+	bool is_of_workers;                /* Its members are workers, and its topics stateless. */
 	bool is_borrowed;                  /* fsm and view are a node's own: the cluster of now */
 	bool has_reporters;                /* c:report was called: reports age, and change only through it */
 	struct buf registrations;          /* of struct spec_registration, while it is described */
@@ -81,6 +83,10 @@ LUA_JUMPS void spec_push_borrowed(lua_State *L, struct fsm *fsm, const struct cl
 /* The table at 1 as commands, and what the view has beside the state. */
 LUA_JUMPS void spec_read_description(lua_State *L, struct spec_cluster *c);
 
+/* The rest of a cluster of workers, once the view is open. */
+LUA_JUMPS void spec_read_shards(lua_State *L, struct spec_cluster *c);
+LUA_JUMPS void spec_stop_described(lua_State *L, struct spec_cluster *c, int table); /* the `stopping` workers */
+
 /* c:with{ members=, topics= }: the same of a cluster that follows from another. */
 LUA_JUMPS void spec_read_changes(lua_State *L, struct spec_cluster *c, int index);
 
@@ -109,6 +115,7 @@ LUA_JUMPS void spec_note_raise(lua_State *L, struct spec_cluster *c, const struc
 LUA_JUMPS void spec_update_load(lua_State *L, struct spec_cluster *c);
 /* Stores the item of c:report that is on top of the stack. */
 LUA_JUMPS void spec_read_report(lua_State *L, struct spec_cluster *c);
+LUA_JUMPS int spec_set_load(lua_State *L); /* controller.set_load(cluster, { topic=, partition=, stats= }) */
 void spec_renew_report(struct spec_cluster *c, struct str member); /* as a broker does after a move */
 
 /* ---- spec_evidence.c ---- */
@@ -167,11 +174,35 @@ LUA_JUMPS int spec_try(lua_State *L);
 /* veena.audit(policies, cluster, with_list): on request, the second result is the `list` of struct violations. */
 LUA_JUMPS int spec_audit(lua_State *L);
 
-/* spec_workers.c */
+/* ---- spec_workers.c ---- */
 
-/* The kind under which a described member is stored. A worker makes the cluster one of workers. */
-LUA_JUMPS struct str spec_stored_kind(lua_State *L, struct spec_cluster *c, struct str kind);
-LUA_JUMPS int spec_worker_groups(lua_State *L); /* veena.worker_groups(cluster) */
+LUA_JUMPS void spec_show_workers(lua_State *L, struct spec_cluster *c); /* Narrows the view that was just opened. */
+LUA_JUMPS int spec_worker_groups(lua_State *L);                         /* veena.worker_groups(cluster) */
+/* Does a described member of this kind become a worker? The first one decides for the whole cluster. */
+LUA_JUMPS bool spec_is_worker(lua_State *L, struct spec_cluster *c, struct str kind);
+/* Adds a command to a description. The worker serves no topic until spec_declare_topics. */
+LUA_JUMPS void spec_register_worker(lua_State *L, struct spec_cluster *c, const struct member *m);
+bool spec_is_stopping(const struct cluster_view *v, const struct fsm_member *m);
+/* Tracks the shards of a worker that may be about to end. */
+LUA_JUMPS void spec_track_worker(lua_State *L, struct spec_cluster *c, struct str id);
+/* Adds the owner's release of a moving shard, if the target has confirmed the move. */
+LUA_JUMPS void spec_release_shard(lua_State *L, struct spec_cluster *c, struct str topic, uint32_t partition);
+
+/* These need the open view of `c`, and apply their commands. */
+LUA_JUMPS void spec_declare_topics(lua_State *L, struct spec_cluster *c, bool reports_states); /* all serve all */
+/* `is_running` is by row of the members, or NULL for all. */
+LUA_JUMPS void spec_report_shards(lua_State *L, struct spec_cluster *c, const bool *is_running);
+LUA_JUMPS void spec_stop_worker(lua_State *L, struct spec_cluster *c, struct str id); /* It begins to hand over. */
+/* Stopping workers exit once they are empty, or unless `is_patient`, once none of their shards is moving. Returns true
+ * if any has. */
+LUA_JUMPS bool spec_end_stops(lua_State *L, struct spec_cluster *c, bool is_patient);
+LUA_JUMPS void spec_start_worker(lua_State *L, struct spec_cluster *c, struct str id);
+LUA_JUMPS void spec_crash_worker(lua_State *L, struct spec_cluster *c, struct str id);
+
+/* A shard without an owner remembers the worker that it has lost, or else yields an empty string. */
+void spec_note_last_owner(struct spec_cluster *c, const struct view_partition *p);
+struct str spec_find_last_owner(const struct cluster_view *v, struct str topic, uint32_t partition,
+                                struct arena *arena);
 
 /* ---- spec_step.c: apply, with, report ---- */
 
@@ -191,6 +222,7 @@ LUA_JUMPS struct spec_cluster *spec_begin_step(lua_State *L, struct spec_cluster
 LUA_JUMPS void spec_commit_step(lua_State *L, struct spec_cluster *c, struct spec_cluster *from);
 LUA_JUMPS void spec_commit_applied(lua_State *L, struct spec_cluster *c); /* its second half */
 LUA_JUMPS void spec_apply_added(lua_State *L, struct spec_cluster *c);    /* and opens the view again */
+LUA_JUMPS void spec_commit_added(lua_State *L, struct spec_cluster *c);   /* and updates the tracked partitions */
 LUA_JUMPS int spec_push_result(lua_State *L, struct spec_cluster *c, const struct spec_cluster *from);
 /* Reads a partition that the step is about to change, and tracks it. */
 LUA_JUMPS void spec_find_partition(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, struct str topic,
@@ -217,6 +249,8 @@ LUA_JUMPS void spec_crash_member(lua_State *L, struct spec_cluster *c, struct st
 /* Running brokers report that they lead, and their log ends where nobody does. `is_running` is by row of the members.
  */
 LUA_JUMPS void spec_send_reports(lua_State *L, struct spec_cluster *c, const bool *is_running);
+LUA_JUMPS struct member_extra spec_read_extra(lua_State *L, struct spec_cluster *c, struct str id); /* as a broker's */
+uint64_t spec_lease_ms(const struct cluster_view *v, uint32_t features); /* that a heartbeat gets */
 bool spec_has_session(const struct cluster_view *v, struct str id);
 
 /* ---- spec_uncalled.c ---- */

@@ -50,7 +50,8 @@ static bool complete_view(struct lane *l, uint64_t now_ms)
 	(void)now_ms;
 	*v = leader->cluster->view;
 	v->txn = opened.txn;
-	v->members = hide_workers(opened.members, &l->lv.arena);
+	v->scope = NULL;
+	v->members = leader->cluster->is_of_workers ? opened.members : hide_workers(opened.members, &l->lv.arena);
 	v->index = opened.index;
 	v->term = v->term ? v->term : TERM;
 	v->scratch = opened.scratch;
@@ -130,8 +131,12 @@ struct spec_leader *spec_leader_new(struct spec_cluster *c, uint32_t plan_window
 	struct passes_options o = { &leader->shared, &leader->heartbeats, policy_set_new_preview(&leader->policies),
 		                    .is_failover = true };
 	passes_init(&leader->failover, &o);
-	o = (struct passes_options){ &leader->shared, &leader->heartbeats, policy_set_new_preview(&leader->policies),
-		                     .plan_window = plan_window, .sweep_window = 1 };
+	o = (struct passes_options){ &leader->shared,
+		                     &leader->heartbeats,
+		                     policy_set_new_preview(&leader->policies),
+		                     .plan_window = plan_window,
+		                     .sweep_window = 1,
+		                     .has_only_workers = c->is_of_workers };
 	passes_init(&leader->passes, &o);
 	return leader;
 }
@@ -194,6 +199,8 @@ static LUA_JUMPS size_t track_entry(lua_State *L, struct spec_leader *leader, co
 		int64_t partition = -1;
 		if (entry_command_read(&command, &c->step, payload, &e) != 0)
 			luaL_error(L, "%s", e.msg);
+		if (command.type == CMD_BROKER_TIMEOUT && c->is_of_workers)
+			spec_track_worker(L, c, ((const struct cmd_broker_timeout *)payload)->id);
 		find_place(type, payload, &topic, &partition);
 		if (partition < 0)
 			continue;
@@ -316,6 +323,9 @@ void spec_run_timeouts(lua_State *L, struct spec_cluster *c, bool evicts)
 	if (!has_timeouts(&c->view))
 		return;
 	c->leader = spec_leader_new(c, 0);
-	spec_leader_expire(L, c->leader, evicts);
+	if (c->is_of_workers && !evicts) /* Its workers stay as they were described until time passes. */
+		(void)run_controller(L, c->leader, liveness_expire_measures);
+	else
+		spec_leader_expire(L, c->leader, evicts);
 	spec_drop_leader(c);
 }

@@ -52,6 +52,17 @@ static LUA_JUMPS bool parse_stats(lua_State *L, struct spec_cluster *c, int reco
 	return true;
 }
 
+static LUA_JUMPS struct fsm_stat *find_or_add_stat(lua_State *L, struct fsm_stats *stats, const struct fsm_stat *s)
+{
+	struct fsm_stat *found = fsm_stats_find(stats, (struct str){ s->name, s->name_len });
+	if (found)
+		return found;
+	if (stats->count == FSM_STATS_MAX)
+		luaL_error(L, "stats must have at most %d numbers", FSM_STATS_MAX);
+	stats->items[stats->count] = *s;
+	return &stats->items[stats->count++];
+}
+
 static LUA_JUMPS void read_stats(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
 {
 	struct fsm_stats stats;
@@ -136,7 +147,7 @@ static LUA_JUMPS void read_former_owner(lua_State *L, struct spec_cluster *c, in
 	struct view_former_owner former = { 0 };
 	if (lua_getfield(L, record, "former_owner_id") == LUA_TNIL)
 		return;
-	if (!c->view.models_workers)
+	if (!c->is_of_workers)
 		luaL_error(L, "former_owner_id needs a cluster of workers");
 	snprintf(former.id, sizeof(former.id), "%s", luaL_checkstring(L, -1));
 	put(c, key, &former, sizeof(former));
@@ -193,23 +204,10 @@ static LUA_JUMPS void store_partition_report(lua_State *L, struct spec_cluster *
 		luaL_error(L, "the state could not be read");
 }
 
-void spec_read_report(lua_State *L, struct spec_cluster *c)
+static LUA_JUMPS struct view_partition find_reported_partition(lua_State *L, struct spec_cluster *c, int item)
 {
-	static const char *const member_fields[] = { "member", "stats", NULL };
-	static const char *const partition_fields[] = { "topic", "partition", "stats", "progress", NULL };
-	const int item = lua_gettop(L);
 	struct fsm_topic t;
 	struct view_partition p = { 0 };
-	luaL_checktype(L, item, LUA_TTABLE);
-	if (lua_getfield(L, item, "member") == LUA_TSTRING) {
-		const struct str id = str_of(lua_tostring(L, -1));
-		spec_check_fields(L, item, "a member's report", member_fields);
-		if (!fsm_members_find(c->view.members, id))
-			luaL_error(L, "report: no member '%s'", id.p);
-		store_report(L, c, item, fsm_member_key(FSM_REPORT_MEMBER_STATS, id));
-		return;
-	}
-	spec_check_fields(L, item, "a partition's report", partition_fields);
 	const int64_t number = read_count(L, item, "partition", INT64_MAX);
 	const char *name = lua_getfield(L, item, "topic") == LUA_TSTRING ? lua_tostring(L, -1) : "";
 	if (!name[0] || number == INT64_MAX)
@@ -220,8 +218,45 @@ void spec_read_report(lua_State *L, struct spec_cluster *c)
 	p.partition = (uint32_t)number;
 	p.topic = str_of(name);
 	fsm_topic_owner(&t, p.partition, &p.owner);
+	return p;
+}
+
+void spec_read_report(lua_State *L, struct spec_cluster *c)
+{
+	static const char *const member_fields[] = { "member", "stats", NULL };
+	static const char *const partition_fields[] = { "topic", "partition", "stats", "progress", NULL };
+	const int item = lua_gettop(L);
+	luaL_checktype(L, item, LUA_TTABLE);
+	if (lua_getfield(L, item, "member") == LUA_TSTRING) {
+		const struct str id = str_of(lua_tostring(L, -1));
+		spec_check_fields(L, item, "a member's report", member_fields);
+		if (!fsm_members_find(c->view.members, id))
+			luaL_error(L, "report: no member '%s'", id.p);
+		store_report(L, c, item, fsm_member_key(FSM_REPORT_MEMBER_STATS, id));
+		return;
+	}
+	spec_check_fields(L, item, "a partition's report", partition_fields);
+	const struct view_partition p = find_reported_partition(L, c, item);
 	store_partition_report(L, c, item, &p);
 	read_progress(L, c, item, view_partition_key(FSM_REPORT_MOVE, &p));
+}
+
+int spec_set_load(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, 1);
+	const int item = 2;
+	struct fsm_stats changes, stats;
+	const struct view_partition p = find_reported_partition(L, c, item);
+	const struct fsm_report_key key = view_partition_key(FSM_REPORT_PARTITION_STATS, &p);
+	if (!parse_stats(L, c, item, &changes))
+		return 0;
+	if (!fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms))
+		stats.count = 0;
+	for (const struct fsm_stat *s = changes.items; s < changes.items + changes.count; s++)
+		*find_or_add_stat(L, &stats, s) = *s;
+	stats.age_ms = 0;
+	fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
+	return 0;
 }
 
 /* ---- steps ---- */
@@ -287,6 +322,8 @@ static LUA_JUMPS void update_partition(lua_State *L, struct spec_cluster *c, str
 	    fsm_get_replicas(c->view.txn, p->topic, p->partition, &set) != 0)
 		luaL_error(L, "the state could not be read");
 	fsm_topic_owner(&topic, p->partition, &owner);
+	if (c->is_of_workers && p->owner.owner.len > 0 && owner.owner.len == 0)
+		spec_note_last_owner(c, p);
 	const struct fsm_holders before = { p->owner.owner, &p->set, p->owner.target };
 	const struct fsm_holders now = { owner.owner, &set, owner.target };
 	fsm_history_note_holders(&t->history, before, now, (int64_t)c->view.now_s);

@@ -9,6 +9,7 @@
 #include "control/testkit/spec_internal.h"
 #include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/placements.h"
 #include "model/commands.h"
 #include "model/records.h"
 #include "model/rules.h"
@@ -168,12 +169,12 @@ static LUA_JUMPS void add_maintenance(lua_State *L, struct spec_cluster *c, int 
 /* A member may be given as its id alone. */
 static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 {
-	static const char *const beyond[] = {
-		"kind",           "placeable", "tags",  "labels",       "silent_s", "stats",       "status_since",
-		"status_changes", "features",  "fault", "fault_reason", "cordoned", "maintenance", "evidence",
-		"last_resort",    "withheld",  "alive", "eligible",     "demoted",  "site",        "pool",
-		"awaits_verdict", NULL
-	};
+	static const char *const beyond[] = { "kind",        "placeable",      "tags",         "labels",
+		                              "silent_s",    "stats",          "status_since", "status_changes",
+		                              "features",    "fault",          "fault_reason", "cordoned",
+		                              "maintenance", "evidence",       "last_resort",  "withheld",
+		                              "alive",       "eligible",       "demoted",      "site",
+		                              "pool",        "awaits_verdict", "stopping",     NULL };
 	if (lua_type(L, -1) == LUA_TSTRING) {
 		lua_newtable(L);
 		lua_pushvalue(L, -2);
@@ -198,7 +199,10 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 		m.last_heartbeat = (int64_t)c->view.now_s;
 	const bool draining = m.draining;
 	m.draining = false;
-	const bool registers = !c->follows && register_broker(L, c, extra_at, &m);
+	const bool is_worker = spec_is_worker(L, c, field_text(L, c, extra_at, "kind", ""));
+	const bool registers = !is_worker && !c->follows && register_broker(L, c, extra_at, &m);
+	if (is_worker)
+		spec_register_worker(L, c, &m);
 	spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
 	if (draining || c->follows)
 		spec_add_command(L, c, CMD_MEMBER_DRAINING,
@@ -206,7 +210,7 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 	const struct str kind = field_text(L, c, extra_at, "kind", registers ? MEMBER_KIND_BROKER : MEMBER_KIND_SERVER);
 	const struct member_extra x = {
 		.id = m.id,
-		.kind = spec_stored_kind(L, c, kind),
+		.kind = kind,
 		.placeable =
 		    field_flag(L, extra_at, "placeable", true) || field_flag(L, extra_at, "last_resort", false),
 		.tags = field_map(L, c, extra_at, "tags"),
@@ -279,9 +283,10 @@ static LUA_JUMPS bool replace_topic(lua_State *L, struct spec_cluster *c, const 
 	spec_add_command(L, c, CMD_TOPIC_LABELS,
 	                 &(struct cmd_topic_labels){ t->name, record.id, { removed, old.labels.count } });
 	spec_add_command(L, c, CMD_TOPIC_LABELS, &(struct cmd_topic_labels){ t->name, record.id, extra->labels });
-	spec_add_command(
-	    L, c, CMD_TOPIC_REPLICAS,
-	    &(struct cmd_topic_replicas){ t->name, record.id, .replicas = { .value = replicas, .set = true } });
+	if (!c->is_of_workers)
+		spec_add_command(
+		    L, c, CMD_TOPIC_REPLICAS,
+		    &(struct cmd_topic_replicas){ t->name, record.id, .replicas = { .value = replicas, .set = true } });
 	return true;
 }
 
@@ -297,6 +302,16 @@ static LUA_JUMPS void add_newer_options(lua_State *L, struct spec_cluster *c, co
 	const struct cmd_topic_options cmd = { t->name, t->id, topic_options_diff(&older, extra, &c->arena) };
 	if (cmd.options.count > 0)
 		spec_add_command(L, c, CMD_TOPIC_OPTIONS, &cmd);
+}
+
+/* Workers run only stateless topics, which have no replicas, parents or children. */
+static void make_stateless(struct topic *t, struct topic_extra *extra)
+{
+	extra->stateless = true;
+	extra->replicas = extra->replica_lag = extra->min_in_sync = 0;
+	extra->unclean = extra->write_without_lease = false;
+	if (topic_is_child(t) || topic_is_parent(t))
+		*t = (struct topic){ .name = t->name, .id = t->id, .partitions = t->partitions };
 }
 
 /* A topic may be given as its name alone. */
@@ -318,6 +333,8 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 	read_record(L, c, lua_gettop(L), &topic_extra_type, &extra);
 	if (t.name.len == 0)
 		luaL_error(L, "a topic has no name");
+	if (c->is_of_workers)
+		make_stateless(&t, &extra);
 	if (replace_topic(L, c, &t, &extra))
 		return;
 	if (t.partitions == 0)
@@ -329,7 +346,7 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 		t.created_at = (int64_t)c->view.now_s;
 	buf_put(&c->topics, &(struct spec_topic){ t.name, t.id }, sizeof(struct spec_topic));
 	spec_add_command(L, c, CMD_TOPIC_CREATE, &t);
-	if (extra.stateless && !c->view.models_workers)
+	if (extra.stateless)
 		spec_add_command(L, c, CMD_TOPIC_STATELESS, &(struct cmd_topic_stateless){ t.name, t.id });
 	if (extra.replicas > 1 || extra.unclean || extra.replica_lag)
 		spec_add_command(L, c, CMD_TOPIC_REPLICAS,
@@ -472,6 +489,26 @@ void spec_match_leader(lua_State *L, int assignment)
 	lua_settop(L, top);
 }
 
+/* A shard whose owner is not a member has lost its worker. Returns false if the shard stays without one. */
+static LUA_JUMPS bool place_shard(lua_State *L, struct spec_cluster *c, const struct assignment *a)
+{
+	const struct spec_topic *t = find_topic(c, a->topic);
+	const struct fsm_members *workers = c->view.members;
+	struct fsm_topic stored;
+	if (!t || fsm_get_topic(c->view.txn, t->name, &stored) != 0 || a->partition >= stored.partition_count)
+		return false;
+	if (a->owner_id.len > 0 && !fsm_members_find(workers, a->owner_id)) {
+		spec_note_last_owner(c, &(struct view_partition){ t->name, fsm_topic_key_of(t->name, t->id),
+		                                                  (uint32_t)a->partition, .owner.owner = a->owner_id });
+		return false;
+	}
+	if (a->owner_id.len > 0)
+		fsm_add_placement(&c->builder, &(struct topic){ .name = t->name, .id = t->id }, (uint32_t)a->partition,
+		                  &(struct str_list){ &a->owner_id, 1 }, false, false);
+	spec_end_entry(L, c);
+	return a->owner_id.len > 0;
+}
+
 static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 {
 	luaL_checktype(L, -1, LUA_TTABLE);
@@ -484,15 +521,26 @@ static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 	spec_match_leader(L, lua_gettop(L));
 	split_fields(L, beyond);
 	const int extra_at = lua_gettop(L);
-	const bool pinned = field_flag(L, extra_at, "pinned", false);
+	bool pinned = field_flag(L, extra_at, "pinned", false);
 	spec_read_replicas(L, c, extra_at, true, &set);
 	read_record(L, c, extra_at - 1, &assignment_type, &a);
-	const struct str target = a.target_id;
+	struct str target = a.target_id;
 	a.target_id = STR_LIT("");
-	if (set.count > 0)
+	if (c->is_of_workers) {
+		const bool is_placed = place_shard(L, c, &a);
+		if (!is_placed || !fsm_members_find(c->view.members, target))
+			target = STR_LIT("");
+		pinned &= is_placed;
+		if (set.count > 0) { /* A shard has no replicas to prefer. */
+			lua_pushnil(L);
+			lua_setfield(L, extra_at, "preferred");
+		}
+		set.count = 0;
+	} else if (set.count > 0) {
 		add_copies(L, c, &a, &set);
-	else
+	} else {
 		spec_add_command(L, c, CMD_PARTITION_ASSIGN, &a);
+	}
 	if (target.len)
 		spec_add_command(
 		    L, c, CMD_MOVE_TARGET,
@@ -611,8 +659,30 @@ void spec_read_description(lua_State *L, struct spec_cluster *c)
 	if (c->topics.len)
 		qsort(c->topics.data, c->topics.len / sizeof(struct spec_topic), sizeof(struct spec_topic),
 		      compare_topics);
-	spec_each(L, c, 1, "assignments", add_assignment);
+	if (!c->is_of_workers)
+		spec_each(L, c, 1, "assignments", add_assignment);
 	spec_each(L, c, 1, "pending", add_pending);
+}
+
+static LUA_JUMPS void stop_if_described(lua_State *L, struct spec_cluster *c)
+{
+	if (lua_istable(L, -1) && field_flag(L, lua_gettop(L), "stopping", false))
+		spec_stop_worker(L, c, field_text(L, c, lua_gettop(L), "id", ""));
+}
+
+void spec_stop_described(lua_State *L, struct spec_cluster *c, int table)
+{
+	spec_each(L, c, table, "members", stop_if_described);
+}
+
+/* The described shards are running, so the workers report states only once they have them. */
+void spec_read_shards(lua_State *L, struct spec_cluster *c)
+{
+	spec_declare_topics(L, c, false);
+	spec_each(L, c, 1, "assignments", add_assignment);
+	spec_apply_added(L, c);
+	spec_report_shards(L, c, NULL);
+	spec_stop_described(L, c, 1);
 }
 
 void spec_read_changes(lua_State *L, struct spec_cluster *c, int index)

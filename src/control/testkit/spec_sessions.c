@@ -29,9 +29,11 @@ struct declaration {
 	struct str session;
 };
 
-static uint64_t lease_ms_of(const struct cluster_view *v, uint32_t features)
+uint64_t spec_lease_ms(const struct cluster_view *v, uint32_t features)
 {
 	const struct member_timing timing = view_timing(v);
+	if (v->scope)
+		return worker_timing_of(timing).lease_ms;
 	return features & BROKER_LEASE ? timing.lease_ms : timing.legacy_lease_ms;
 }
 
@@ -63,6 +65,11 @@ static LUA_JUMPS struct declaration read_declaration(lua_State *L, struct spec_c
 	return d;
 }
 
+struct member_extra spec_read_extra(lua_State *L, struct spec_cluster *c, struct str id)
+{
+	return read_declaration(L, c, id).extra;
+}
+
 static LUA_JUMPS void add_registration(lua_State *L, struct spec_cluster *c, const struct declaration *d,
                                        enum start start)
 {
@@ -75,7 +82,7 @@ static LUA_JUMPS void add_registration(lua_State *L, struct spec_cluster *c, con
 	const struct cmd_broker_register command = {
 		.member = &member,
 		.features = d->broker.features,
-		.lease_ms = lease_ms_of(&c->view, d->broker.features),
+		.lease_ms = spec_lease_ms(&c->view, d->broker.features),
 		.beside = d->broker.beside,
 		.running_session = start == SAME_PROCESS ? d->session : STR_LIT(""),
 		.stopped_session = start == AFTER_STOP ? d->session : STR_LIT(""),
@@ -97,7 +104,7 @@ void spec_register_described(lua_State *L, struct spec_cluster *c, const struct 
 	const struct cmd_member_register member = { .id = m->id, .addr = m->addr, .session = FIRST_SESSION };
 	const struct cmd_broker_register command = { .member = &member,
 		                                     .features = features & ~(uint32_t)BROKER_PROTOCOL_3,
-		                                     .lease_ms = lease_ms_of(&c->view, features),
+		                                     .lease_ms = spec_lease_ms(&c->view, features),
 		                                     .running_session = member.session };
 	spec_add_command(L, c, CMD_BROKER_REGISTER, &command);
 	if (features & BROKER_PROTOCOL_3)
@@ -133,7 +140,7 @@ void spec_complete_registrations(lua_State *L, struct spec_cluster *c)
 
 static bool is_plain(const struct cluster_view *v, const struct fsm_member *m)
 {
-	return !v->models_workers && !spec_has_session(v, m->id) && !verdict_find_server(v, m->id);
+	return !v->scope && !spec_has_session(v, m->id) && !verdict_find_server(v, m->id);
 }
 
 /* Policies still see the kind that was described. */

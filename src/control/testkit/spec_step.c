@@ -22,7 +22,7 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	struct spec_cluster *c = spec_push_cluster(L);
 	memcpy(c->view.settings, from->view.settings, sizeof(c->view.settings));
 	c->view.fleet = from->view.fleet;
-	c->view.models_workers = from->view.models_workers;
+	c->is_of_workers = from->is_of_workers;
 	for (size_t i = 0; i < from->view.server_count; i++) {
 		c->servers[i] = from->servers[i];
 		c->servers[i].id = arena_str(&c->arena, from->servers[i].id);
@@ -69,6 +69,13 @@ void spec_apply_added(lua_State *L, struct spec_cluster *c)
 	spec_apply_entries(L, c);
 	spec_drop_entries(c);
 	spec_open_view(L, c);
+}
+
+void spec_commit_added(lua_State *L, struct spec_cluster *c)
+{
+	spec_end_entry(L, c);
+	spec_apply_entries(L, c);
+	spec_commit_applied(L, c);
 }
 
 int spec_push_result(lua_State *L, struct spec_cluster *c, const struct spec_cluster *from)
@@ -245,6 +252,11 @@ static LUA_JUMPS int with(lua_State *L)
 	c->origin = &from->view;
 	spec_read_changes(L, c, STEP_ARGS);
 	spec_commit_step(L, c, from);
+	buf_fini(&c->topics);
+	if (c->is_of_workers) {
+		spec_declare_topics(L, c, true);
+		spec_stop_described(L, c, STEP_ARGS);
+	}
 	return finish(L, c, from);
 }
 

@@ -224,7 +224,7 @@ static LUA_JUMPS int turn(lua_State *L)
 	struct spec_leader *leader = c->leader;
 	spec_decisions_clear(&leader->decisions);
 	buf_clear(&leader->touched);
-	leader->applied_intents = leader->leader_changes = 0;
+	leader->applied_intents = leader->leader_changes = leader->passes.deferred_moves = 0;
 	read_policies(L, leader);
 	read_options(L, leader);
 	const bool has_looked = leader->has_ticked;
@@ -237,6 +237,7 @@ static LUA_JUMPS int turn(lua_State *L)
 	lua_set_bool(L, "has_looked", has_looked);
 	lua_set_bool(L, "has_changed", leader->applied_intents + leader->leader_changes > 0);
 	lua_set_integer(L, "leader_changes", (int64_t)leader->leader_changes);
+	lua_set_integer(L, "deferred_moves", (int64_t)leader->passes.deferred_moves);
 	lua_set_bool(L, "awaits_handover", awaits_handover(L, c));
 	lua_set_bool(L, "is_examining", worklists_want_plan(&c->worklists));
 	if (get_flag(L, AT_OPTIONS, "lists_touched")) {
@@ -252,12 +253,34 @@ static LUA_JUMPS int has_recovery_hold(lua_State *L)
 	return 1;
 }
 
+/* controller.dismiss_workers(cluster): stopping workers give up waiting for successors. Returns true if any has. */
+static LUA_JUMPS int dismiss_workers(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, AT_CLUSTER);
+	lua_pushboolean(L, c->is_of_workers && spec_end_stops(L, c, false));
+	return 1;
+}
+
+/* controller.has_lost_worker(cluster, topic, partition), for a partition without an owner */
+static LUA_JUMPS int has_lost_worker(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, AT_CLUSTER);
+	const struct str topic = str_of(luaL_checkstring(L, 2));
+	arena_reset(&c->scratch);
+	lua_pushboolean(L,
+	                spec_find_last_owner(&c->view, topic, (uint32_t)luaL_checkinteger(L, 3), &c->scratch).len > 0);
+	return 1;
+}
+
 static LUA_JUMPS int open_controller(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
 		{ "copy", spec_copy },
+		{ "dismiss_workers", dismiss_workers },
+		{ "has_lost_worker", has_lost_worker },
 		{ "has_recovery_hold", has_recovery_hold },
 		{ "register_members", spec_register_members },
+		{ "set_load", spec_set_load },
 		{ "tick", spec_tick },
 		{ "turn", turn },
 		{ NULL, NULL },

@@ -78,9 +78,6 @@ struct cluster_view {
 	const struct fsm_members *members;
 	const struct view_scope *scope; /* view_scope.h; NULL: the brokers and the stored topics */
 	bool shows_stateless;           /* Without a scope, it lists the stateless topics too. */
-	/* A test cluster that shows its brokers as workers and its topics as stateless. To a policy, a shard moves just
-	 * like an unreplicated partition, so the test kit needs no second model. */
-	bool models_workers;
 	uint64_t steady_ms;
 	raft_index index;
 	double now_s; /* Unix seconds: of the decision */

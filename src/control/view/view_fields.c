@@ -13,7 +13,7 @@
 /* docs/reference/policies.md and goals.md describe these. The engine's tables lack only the first group. */
 #define RECORD_FIELDS                                                                                                  \
 	"addr cluster_addr kind status status_since status_changes last_heartbeat placeable build "                    \
-	"entry_types smoothed fault fault_reason withheld awaits_verdict"
+	"entry_types smoothed fault fault_reason withheld awaits_verdict stopping"
 #define MEMBER_FIELDS                                                                                                  \
 	RECORD_FIELDS " id tags labels stats site pool alive draining eligible demoted cordoned maintenance silent_s"
 #define GOAL_MEMBER_FIELDS MEMBER_FIELDS " weight singles replicas leads load bytes capacity standby"

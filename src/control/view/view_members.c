@@ -54,7 +54,7 @@ double cluster_view_watched_silence(const struct cluster_view *v, struct str id)
 		if (str_eq(v->silences[i].member, id))
 			return v->silences[i].silent_s;
 	}
-	if (m && v->ages_from_records)
+	if (v->ages_from_records && (m || fsm_members_find_any(v->members, id)))
 		return read_record_age(v, id);
 	const int64_t ms = v->silence_ms && !v->silences ? v->silence_ms(id) : -1;
 	return ms < 0 ? -1 : (double)ms / 1000;
@@ -63,8 +63,6 @@ double cluster_view_watched_silence(const struct cluster_view *v, struct str id)
 const char *view_kind_name(const struct cluster_view *v, const struct fsm_member *m)
 {
 	struct view_member_history given = { 0 };
-	if (v->models_workers)
-		return fsm_member_kind_name(FSM_KIND_WORKER);
 	if (v->ages_from_records)
 		(void)fsm_reports_get(v->reports, fsm_member_key(FSM_REPORT_MEMBER_HISTORY, m->id), &given,
 		                      v->reports_ms);
@@ -111,6 +109,8 @@ static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, co
 		lua_set_str(L, "status", str_of(view_is_alive(v, m) ? MEMBER_ALIVE : MEMBER_DEAD));
 	}
 	lua_set_bool(L, "draining", m->draining);
+	if (m->worker.is_leaving)
+		lua_set_bool(L, "stopping", true);
 	lua_set_str(L, "kind", str_of(view_kind_name(v, m)));
 	lua_set_bool(L, "placeable", m->placeable);
 	if (m->cordoned)

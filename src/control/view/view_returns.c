@@ -10,13 +10,13 @@
 const struct fsm_member *view_find_former_owner(const struct cluster_view *v, const struct view_partition *p)
 {
 	struct view_former_owner given;
-	if (v->scope)
-		return fsm_members_find(v->members,
-		                        fsm_find_former_owner(v->txn, p->topic, p->partition, v->steady_ms));
-	if (v->models_workers &&
+	if (!v->scope)
+		return NULL;
+	const struct str id = fsm_find_former_owner(v->txn, p->topic, p->partition, v->steady_ms);
+	if (id.len == 0 && v->ages_from_records &&
 	    fsm_reports_get(v->reports, view_partition_key(FSM_REPORT_FORMER_OWNER, p), &given, v->reports_ms) >= 0)
 		return fsm_members_find(v->members, str_of(given.id));
-	return NULL;
+	return fsm_members_find(v->members, id);
 }
 
 /* Appends to the list on top of the stack. */
@@ -40,31 +40,16 @@ static LUA_JUMPS void add_shards_away(lua_State *L, const struct cluster_view *v
 	}
 }
 
-/* No cursor may be open while Lua can raise an error. */
-static bool next_topic(const struct cluster_view *v, struct str *name)
-{
-	struct fsm_topic_iter it = { 0 };
-	struct fsm_topic t;
-	const bool is_found =
-	    fsm_topic_iter_open(&it, v->txn, STR_LIT(""), *name) == 0 && fsm_topic_iter_next(&it, &t) == 0;
-	if (is_found)
-		*name = arena_str(v->scratch, t.name);
-	fsm_topic_iter_close(&it);
-	return is_found;
-}
-
 /* returning(): the shards whose former owner has come back and does not own them. Nil in a view of brokers. */
 static LUA_JUMPS int view_returning(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
-	if (!v->scope && !v->models_workers)
+	if (!v->scope)
 		return 0;
 	lua_newtable(L);
 	sandbox_mark_array(L, -1);
-	for (size_t i = 0; v->scope && i < v->scope->topics.count; i++)
+	for (size_t i = 0; i < v->scope->topics.count; i++)
 		add_shards_away(L, v, v->scope->topics.items[i]);
-	for (struct str name = STR_LIT(""); !v->scope && next_topic(v, &name);)
-		add_shards_away(L, v, name);
 	return 1;
 }
 

@@ -184,7 +184,7 @@ static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
 		struct view_worker *w = &s->standing[i];
-		w->receives = (m->placeable || m->last_resort) && !m->draining;
+		w->receives = m->alive && (m->placeable || m->last_resort) && !m->draining;
 		w->is_suspect |= m->last_resort || fsm_worker_awaits_predecessor(v->txn, m->id);
 		w->is_late = view_worker_is_late(v, m->id);
 		const bool is_unready =

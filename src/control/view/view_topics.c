@@ -26,8 +26,6 @@ static LUA_JUMPS void push_topic(lua_State *L, const struct cluster_view *v, con
 	view_charge(v, L, VIEW_LOOKUP_WORK + (t->record.len + t->tail.len) / 8);
 	lua_push_json(L, fsm_topic_json(t, v->scratch));
 	lua_set_integer(L, "schema_version", t->schema_version);
-	if (v->models_workers)
-		lua_set_bool(L, "stateless", true);
 	if (lua_getfield(L, -1, "labels") == LUA_TNIL) {
 		lua_newtable(L);
 		lua_setfield(L, -3, "labels");

@@ -248,8 +248,8 @@ int fsm_member_set_extra(struct apply *a, const void *command)
 	int rc = member_load(a, c->id, &m);
 	if (rc)
 		return rc;
-	enum fsm_member_kind kind;
-	if (!read_kind(c->kind, &kind) || !are_tags(&c->tags))
+	enum fsm_member_kind kind = FSM_KIND_WORKER;
+	if ((!a->describes_workers && !read_kind(c->kind, &kind)) || !are_tags(&c->tags))
 		return FSM_INVALID;
 	rc = worker_refuse(a, c->id);
 	if (rc == 0)

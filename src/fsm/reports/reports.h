@@ -34,6 +34,7 @@ enum fsm_report_kind {
 	FSM_REPORT_BLAME,
 	FSM_REPORT_ACCUSATIONS,
 	FSM_REPORT_FORMER_OWNER,
+	FSM_REPORT_LAST_OWNER,
 };
 
 struct fsm_report_key {

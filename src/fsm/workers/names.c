@@ -3,6 +3,7 @@
  *   x_state   "worker_name" \0 name / user -> struct fsm_worker_name as MessagePack */
 #include "fsm/workers/names.h"
 
+#include <ctype.h>
 #include <stdio.h>
 
 #include "fsm/members/maintenance.h"
@@ -27,9 +28,16 @@ static const struct field name_fields[] = {
 };
 static const struct record_type name_type = RECORD_TYPE("worker name", fsm_worker_name, name_fields);
 
+/* A server always appends the digits. An id without them comes from a spec, and is its own name. */
 struct str fsm_worker_name_of(struct str id)
 {
-	return id.len > WORKER_ID_DIGITS + 1 ? (struct str){ id.p, id.len - WORKER_ID_DIGITS - 1 } : id;
+	if (id.len <= WORKER_ID_DIGITS + 1)
+		return id;
+	const struct str name = { id.p, id.len - WORKER_ID_DIGITS - 1 };
+	for (size_t i = name.len + 1; i < id.len; i++)
+		if (!isxdigit((unsigned char)id.p[i]))
+			return id;
+	return id.p[name.len] == '-' ? name : id;
 }
 
 static int get_login(struct store_txn *txn, struct str id, struct broker_login *out)
@@ -54,6 +62,10 @@ int fsm_next_worker_named(struct store_txn *txn, struct str name, struct str *id
 	const struct str prefix = { bytes, (size_t)len };
 	if (prefix.len >= sizeof(bytes))
 		return ERR_NOTFOUND;
+	if (!id->p && str_eq(fsm_worker_name_of(name), name) && fsm_is_worker(txn, name)) {
+		*id = name;
+		return 0;
+	}
 	for (;;) {
 		const int rc = store_find(txn, STORE_MEMBERS, id->p ? *id : prefix, true, id, NULL);
 		if (rc || !str_starts(*id, prefix))

@@ -81,7 +81,7 @@ int worker_refuse(struct apply *a, struct str id)
 {
 	struct str topics;
 	const int rc = worker_get_topics(a->txn, id, &topics);
-	if (rc || topics.len == 0)
+	if (rc || topics.len == 0 || a->describes_workers)
 		return rc;
 	fsm_set_hint(a, id);
 	return FSM_IS_WORKER;
@@ -114,7 +114,7 @@ static int check_id_is_free(struct apply *a, struct str id)
 	return rc || members < WORKER_MEMBERS_MAX ? rc : FSM_WORKER_LIMIT;
 }
 
-static int store_topics(struct apply *a, const struct cmd_worker_register *c)
+int worker_store_topics(struct apply *a, const struct cmd_worker_register *c)
 {
 	uint8_t key[STORE_KEY_MAX];
 	buf_clear(&a->value);
@@ -130,6 +130,8 @@ static int store_topics(struct apply *a, const struct cmd_worker_register *c)
 int fsm_worker_register(struct apply *a, const void *command)
 {
 	const struct cmd_worker_register *c = command;
+	if (a->describes_workers)
+		return described_worker_register(a, c);
 	int rc = is_valid(c) ? check_id_is_free(a, c->id) : FSM_INVALID;
 	if (rc || is_judging(a))
 		return rc;
@@ -146,7 +148,7 @@ int fsm_worker_register(struct apply *a, const void *command)
 	if (rc == 0)
 		rc = member_row_store(a, c->id, &row);
 	if (rc == 0)
-		rc = store_topics(a, c);
+		rc = worker_store_topics(a, c);
 	return rc ? rc : broker_start_lease(a, c->id, c->lease_ms);
 }
 
@@ -162,7 +164,9 @@ static int forget(struct apply *a, struct str id)
 		rc = worker_erase_status(a, id);
 	if (rc == 0)
 		rc = returns_end_probe(a, id);
-	return rc ? rc : member_forget(a, id);
+	if (rc)
+		return rc;
+	return a->describes_workers ? described_worker_end(a, id) : member_forget(a, id);
 }
 
 int fsm_worker_report(struct apply *a, const void *command)

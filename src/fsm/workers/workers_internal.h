@@ -23,6 +23,12 @@ MUST_CHECK int worker_refuse(struct apply *a, struct str id);
 /* Forget a worker that is silent and has no lease left. Other members are left alone. */
 MUST_CHECK int worker_on_timeout(struct apply *a, struct str id, const struct fsm_broker *b);
 MUST_CHECK int workers_on_restore(struct apply *a);
+MUST_CHECK int worker_store_topics(struct apply *a, const struct cmd_worker_register *c);
+
+/* described.c */
+
+MUST_CHECK int described_worker_register(struct apply *a, const struct cmd_worker_register *c);
+MUST_CHECK int described_worker_end(struct apply *a, struct str id);
 
 /* shards.c */
 

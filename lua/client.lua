@@ -154,7 +154,7 @@ local function send_to(c, target, request, path, mode, silence_s)
   request.url, request.cacert = url .. path, c.global.cacert
   request.resolve, request.pool = target.resolve, target.links.requests
   request.timeout_ms = ms_until(deadline) or mode == "stream" and 0 or REQUEST_TIMEOUT_S * 1000
-  request.headers = { "X-Veena-Client: veena", "X-Veena-Format: 6", table.unpack(c.headers or {}) }
+  request.headers = { "X-Veena-Client: veena", "X-Veena-Format: 7", table.unpack(c.headers or {}) }
   request.headers[#request.headers + 1] = request.body and "Content-Type: application/json" or nil
   credentials.apply(c.global, request)
   local ok, answer, kind, message = pcall(transport.run, request, { probe = probe, silence_s = silence_s,

@@ -203,7 +203,7 @@ local function download(c, wants_dump, is_sample)
   if not active then
     client.fail(EXIT.FAILED, "simulate: the leader runs 0.1.0; upgrade the servers first")
   end
-  -- A leader before 0.6.0 does not state its format in the view.
+  -- The view omits the format if it is the newest that the leader knows, and always before 0.6.0.
   state.format = state.format or c:call("GET", "/v1/status").database.format
   return { state = state, policies = assert(active), worker_groups = groups,
     write = wants_dump and layout_files.dump_writer((require("veena.dump.cluster").read(c, true))) }

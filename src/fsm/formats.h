@@ -23,7 +23,8 @@ enum fsm_format {
 	FSM_FORMAT_4,     /* release 0.4.0 */
 	FSM_FORMAT_5,     /* release 0.5.0 */
 	FSM_FORMAT_6,     /* release 0.6.0 */
-	FSM_FORMAT_NEWEST = FSM_FORMAT_6,
+	FSM_FORMAT_7,     /* release 0.7.0 */
+	FSM_FORMAT_NEWEST = FSM_FORMAT_7,
 };
 
 struct fsm_format_info {

@@ -101,6 +101,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_MIGRATE_4] = fsm_migrate_to_4,
 	[CMD_MIGRATE_5] = fsm_migrate_to_5,
 	[CMD_MIGRATE_6] = fsm_migrate_to_6,
+	[CMD_MIGRATE_7] = fsm_migrate_to_7,
 	[CMD_SETTING_3] = fsm_setting_set_3,
 	[CMD_FLEET_SETTINGS] = fsm_fleet_settings_set,
 	[CMD_POLICY_PUSH_4] = fsm_policy_push_4,

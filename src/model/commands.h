@@ -159,7 +159,8 @@
 	X(STORE_CLAIM, 159, "store claim", cmd_store_claim, cmd_store_claim_type)                                      \
 	X(BROKER_PORTS, 160, "broker ports", cmd_broker_ports, cmd_broker_ports_type)                                  \
 	X(TOPIC_OPTIONS, 161, "topic options", cmd_topic_options, cmd_topic_options_type)                              \
-	X(RECOVERY_PROVISIONAL, 162, "provisional resume", cmd_recovery_resume, cmd_recovery_provisional_type)
+	X(RECOVERY_PROVISIONAL, 162, "provisional resume", cmd_recovery_resume, cmd_recovery_provisional_type)         \
+	X(MIGRATE_7, 163, "migrate to format 7", cmd_migrate, cmd_migrate_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -168,7 +169,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 162 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 163 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -603,7 +604,7 @@ struct cmd_control_pause {
 	struct str reason, author;
 };
 
-/* 89, 111, 127, 144, 155: one step of a migration */
+/* 89, 111, 127, 144, 155, 163: one step of a migration */
 struct cmd_migrate {
 	uint32_t rows; /* source rows to visit */
 };

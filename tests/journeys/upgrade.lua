@@ -1,4 +1,4 @@
--- The week's start on release 0.5.0, and the upgrade from it. Everything that is specific to that release is here.
+-- The week's start on release 0.6.0, and the upgrade from it. Everything that is specific to that release is here.
 
 local clients = require "journeys.clients"
 local harness = require "cluster.harness"
@@ -15,7 +15,7 @@ local function set_up_old_release()
 	setup.servers("old")
 	setup.brokers()
 	setup.jobs()
-	setup.web{ [" --live-http /-/live"] = "" }
+	setup.web()
 	setup.redis()
 	clients.await_progress()
 	harness.proc.sleep_ms(10000) -- Health takes some seconds to reflect the load.
@@ -23,7 +23,7 @@ end
 
 function upgrade.run()
 	set_up_old_release()
-	follow("docs/operations/upgrading.md", "Upgrade from 0.5.0", { replace = { ["r1 r2"] = "b1 b2 b3 b4 b5 b6 r1 r2" } })
+	follow("docs/operations/upgrading.md", "Upgrade from 0.6.0", { replace = { ["r1 r2"] = "b1 b2 b3 b4 b5 b6 r1 r2" } })
 	operator.install("new")
 	rest(15) -- New servers can have old brokers, agents and workers for days.
 	follow("docs/operations/routine.md", "Restart the brokers")

@@ -63,7 +63,7 @@ static enum command_type draw_type(struct command_dice *d)
 		                                      CMD_IN_SYNC_CHANGE, CMD_REPLICAS_CHANGE, CMD_REPLICAS_PLACE,
 		                                      CMD_RECOVERY_FINISH };
 	const enum command_type type = dice_type(d);
-	const bool migrates = type == CMD_MIGRATE_4 || type == CMD_MIGRATE_5 || type == CMD_MIGRATE_6;
+	const bool migrates = type >= CMD_MIGRATE_4 && command_info(type)->payload == &cmd_migrate_type;
 	return migrates || dice_roll(d, 2) ? frequent[dice_roll(d, ARRAY_LEN(frequent))] : type;
 }
 

@@ -191,6 +191,7 @@ static const struct {
 	{ 160, "broker ports", "id sequence replicas?{topic topic_id partition port}" },
 	{ 161, "topic options", "topic expect_id? options" },
 	{ 162, "provisional resume", "topic expect_id? partition replicas? in_sync?" },
+	{ 163, "migrate to format 7", "rows" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

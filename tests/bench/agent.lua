@@ -1,6 +1,7 @@
 -- One agent with empty callbacks, against the previous release: its CPU when idle, and the longest block of its loop
 -- when a peer stops. The cluster has three brokers, three replicas, topics of 100 partitions and the default lease.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local probe = require "cluster.probe"
 local release = require "cluster.release"
@@ -14,13 +15,11 @@ local function run(c, build, tick, replicas, stops_peer)
 	node.program = build.veenad
 	c:start()
 	node:post("/v1/control/rebalance/pause", { reason = "benchmark" }, 200)
-	local peers, figures = { probe.fake(c, "b2"), probe.fake(c, "b3") }, probe.start(c, tick, build.veena)
-	local function beat()
-		for _, peer in ipairs(peers) do peer("heartbeat", "{}") end
-	end
+	local fleet = Fleet.build(c, { brokers = { "b2", "b3" },
+		broker = function(_, id) return { tags = { rack = id } } end })
+	local figures = probe.start(c, tick, build.veena)
 	local function wait(what, condition)
 		return harness.eventually(100000, what, function()
-			beat()
 			proc.sleep_ms(300)
 			local now = figures()
 			return condition(now) and now
@@ -32,7 +31,6 @@ local function run(c, build, tick, replicas, stops_peer)
 	end
 	for i = 1, replicas // 100 do
 		node:post("/v1/topics", { name = "t" .. i, partitions = 100, replicas = 3 }, 201)
-		beat()
 	end
 	wait("all replicas", function(now) return now.served >= replicas end)
 	local before = wait_s(3)
@@ -43,7 +41,7 @@ local function run(c, build, tick, replicas, stops_peer)
 	end
 	assert(os.remove(c.dir .. "/b1/figures"))
 	wait_s(0.5)
-	assert(table.remove(peers)("leave", { mode = "restart" }).status < 300)
+	fleet.brokers.b3:stop()
 	wait("the peer's changes", function(now) return now.calls >= before.calls + replicas end)
 	local after = wait_s(10)
 	return { stall = after.stall, lease_losses = after.lease_losses - before.lease_losses }

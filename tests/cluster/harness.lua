@@ -427,6 +427,13 @@ local function wait_migrated(c)
 	end
 end
 
+-- The node with this id, or nil.
+function Cluster:node(id)
+	for _, node in ipairs(self.nodes) do
+		if node.id == id then return node end
+	end
+end
+
 -- The row of GET /v1/cluster/servers that the leader shows for a server; nil while it has none.
 function Cluster:server(id)
 	for _, row in ipairs(self:leader():get("/v1/cluster/servers", 200).json) do
@@ -537,6 +544,16 @@ function harness.show_logs(c)
 end
 
 local STATE_LINES_SHOWN = 6
+local DECISIONS_SHOWN = 4
+
+local function describe_decisions(node)
+	local lines = {}
+	for i, d in ipairs(node:get("/v1/decisions?limit=" .. DECISIONS_SHOWN, 200).json.decisions) do
+		local first = d.intents[1] or {}
+		lines[i] = ("decision %s: %s, %d intents: %s"):format(d.id, d.kind, #d.intents, d.reason or first.reason)
+	end
+	return table.concat(lines, "\n")
+end
 
 -- What a server says of the cluster now. CI keeps the start of a failure's message, but may cut the logs.
 -- `state` lists further targets to get, and `state.logs` is a pattern for further logs.
@@ -550,6 +567,8 @@ local function describe_state(c, state)
 				if not line:find(" metastore: ", 1, true) then lines[#lines + 1] = line end
 				if #lines > 2 + STATE_LINES_SHOWN then table.remove(lines, 3) end
 			end
+			local has_decisions, decisions = pcall(describe_decisions, node)
+			if has_decisions then table.insert(lines, 3, decisions) end
 			for _, target in ipairs(state) do
 				local found, response = pcall(node.get, node, target)
 				lines[#lines + 1] = found and target .. ": " .. response.body or nil

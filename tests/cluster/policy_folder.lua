@@ -1,5 +1,6 @@
 -- A folder of policies for the tests of the policy commands: a layout and a liveness policy that share a module.
 
+local Fleet = require "cluster.fleet"
 local shell = require "cluster.shell"
 
 local folder = {}
@@ -46,15 +47,11 @@ function folder.write(c)
 	return sh
 end
 
--- Also adds brokers, which send no heartbeats, and a topic.
+-- Also adds brokers and a topic.
 function folder.setup(c)
-	local node, sh = c:leader(), folder.write(c)
-	node:patch("/v1/settings", { dead_after_s = 120, failover_after_s = 120 }, 200)
-	for i = 1, 4 do
-		node:post("/v1/cluster/members", { id = "b" .. i, addr = "127.0.0.1:1" }, 201)
-	end
-	node:post("/v1/topics", { name = "t", partitions = 4, replicas = 3 }, 201)
-	return node, sh
+	local sh = folder.write(c)
+	local topic = { name = "t", partitions = 4, replicas = 3 }
+	return Fleet.build(c, { timeouts = false, brokers = 4, topics = { topic } }).node, sh
 end
 
 -- Returns the newest version of each kind that has one.

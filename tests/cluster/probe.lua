@@ -1,5 +1,6 @@
 -- An agent that runs probe_driver.lua.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 
@@ -16,18 +17,8 @@ function probe.start(c, tick, program, argv)
 	end
 	argv.out = c.dir .. "/b1.log"
 	c:spawn(argv)
-	harness.eventually(10000, "the agent registers", function() return c.nodes[1]:get("/v1/cluster/members/b1", 200) end)
+	Fleet.build(c):wait("registered", { "b1" })
 	return function() return harness.http.decode(harness.read(c.dir .. "/b1/figures")) end
-end
-
--- Registers a broker that only sends heartbeats. Returns a function that posts one of its requests.
-function probe.fake(c, id)
-	local node = c.nodes[1]
-	local session = node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:1", tags = { rack = id } }, 201)
-	return function(action, body)
-		return node:post(("/v1/cluster/members/%s/%s"):format(id, action), body, nil,
-			{ ["X-Veena-Session"] = id .. ":" .. session.json.session })
-	end
 end
 
 return probe

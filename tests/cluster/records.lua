@@ -10,21 +10,6 @@ function records.assignments(c)
 	return list and list.assignments or {}
 end
 
--- Waits until every partition has a live leader and exactly `replicas` replicas, all in sync.
-function records.wait_in_sync(c, replicas)
-	return harness.eventually(30000, ("%d replicas of each partition are in sync"):format(replicas), function()
-		local list = records.assignments(c)
-		for _, a in ipairs(list) do
-			local n = 0
-			for _, r in ipairs(a.replicas or {}) do n = n + (r.in_sync and 1 or 0) end
-			if a.state ~= "placed" or n < replicas or #a.replicas ~= replicas then
-				return nil, ("%d is %s with %d of %d"):format(a.partition, a.state, n, #(a.replicas or {}))
-			end
-		end
-		return #list > 0 and list
-	end)
-end
-
 local function acknowledgements(c, ids, a)
 	local all = {}
 	for _, id in ipairs(ids) do

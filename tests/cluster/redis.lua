@@ -1,5 +1,6 @@
 -- Redis agents (contrib/redis) of a test's cluster, a stock client that writes to them, and the count of lost writes.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
@@ -113,26 +114,18 @@ function redis.begin(c, count, prepare)
 		grants = { { action = "member", patterns = { "r*" } } } }, 201)
 	datanodes.rotate_token(c, "agent")
 	c.agents, c.sentinels = {}, proc.free_ports(count)
+	local ids = {}
 	for i, port in ipairs(c.sentinels) do
+		ids[i] = "r" .. i
 		c.agents["r" .. i] = { port = port, rack = i % 3 }
 		if prepare then prepare(c.agents["r" .. i]) end
 		redis.start(c, "r" .. i)
 	end
-	harness.eventually(30000, "the agents register", function()
-		for id in pairs(c.agents) do assert(datanodes.get(c, "/v1/cluster/members/" .. id), id) end
-		return true
-	end)
+	Fleet.build(c):wait("registered", ids)
 end
 
 function redis.wait_in_sync(c, replicas)
-	return harness.eventually(30000, "the replicas are in sync", function()
-		local list = datanodes.get(c, "/v1/topics/kv/assignments?consistency=strong").assignments
-		for _, a in ipairs(list) do
-			assert(#a.replicas == (replicas or 3) and a.owner_id ~= "")
-			for _, replica in ipairs(a.replicas) do assert(replica.in_sync, replica.id) end
-		end
-		return list
-	end)
+	return c.fleet:wait("in sync", "kv", replicas or 3)
 end
 
 -- The port of a primary that accepts writes.

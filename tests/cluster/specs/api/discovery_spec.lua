@@ -1,6 +1,6 @@
 -- Service discovery, and the recipes of docs/operations/discovery.md with the real Prometheus and HAProxy.
 
-local begin_workers = require "cluster.stateless_setup"
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local json = require "dkjson"
@@ -74,7 +74,7 @@ http.server.HTTPServer((sys.argv[1], int(os.environ["SHARD_PORT"])), Handler).se
 
 -- Each worker has a loopback address of its own, as a machine would. Returns their first port, and their pids by host.
 local function start_workers(c)
-	begin_workers(c, 2)
+	Fleet.build(c, Fleet.jobs(2))
 	local port, pids, program = proc.free_ports(2)[1], {}, redis.write_file(c, "server.py", SERVER)
 	for i = 1, 2 do
 		local host = "127.0.4." .. i
@@ -99,11 +99,12 @@ end
 
 describe("the targets of a topic", function()
 	harness.case("are its running shards, for a user who may read the routes", CLUSTER, function(c)
-		local node, fleet = begin_workers(c, 2)
-		local function targets() return node:get("/v1/topics/jobs/targets", 200, fleet.headers).json end
+		local fleet = Fleet.build(c, Fleet.jobs(2))
+		local node = fleet.node
+		local function targets() return node:get("/v1/topics/jobs/targets", 200, fleet.worker_headers).json end
 		assert.equal("[]\n", node:get("/v1/topics/jobs/targets", 200).body)
-		local worker = fleet:add({ "jobs" }, nil, { reports_states = true, addr = "[::1]:7000" })
-		fleet:settle(2)
+		local worker = fleet:add_worker({ "jobs" }, nil, { reports_states = true, addr = "[::1]:7000" })
+		fleet:wait("even", 2)
 		assert.same({}, targets())
 		worker:report("running", { worker.shards[2] })
 		assert.same({ { targets = { "[::1]:8001" }, labels = { topic = "jobs", partition = "1",
@@ -112,8 +113,8 @@ describe("the targets of a topic", function()
 		assert.same({}, targets())
 
 		fleet:retire(worker)
-		fleet:add({ "jobs" }, nil, { addr = "host:7000" })
-		fleet:settle(2)
+		fleet:add_worker({ "jobs" }, nil, { addr = "host:7000" })
+		fleet:wait("even", 2)
 		assert.same({ "host:7000" }, targets()[2].targets)
 		assert.is_nil(targets()[2].labels.partition)
 
@@ -127,14 +128,13 @@ describe("the targets of a topic", function()
 
 	harness.case("follow a broker's last report of its ports", { nodes = 1, alone = true,
 		flags = { "--own-partitions", "off" } }, function(c)
-		local node = c.nodes[1]
-		local function register() return node:post("/v1/cluster/members", { id = "b1", addr = "b1:1" }, 201).json.session end
-		local session = register()
+		local node, fleet = c.nodes[1], Fleet.build(c)
+		local function register() return fleet:add_broker("b1", { addr = "b1:1" }) end
+		local broker = register()
 		local id = node:post("/v1/topics", { name = "t", partitions = 1, replicas = 1 }, 201).json.id
 		local function report(sequence, port, status, topic_id)
-			return node:post("/v1/cluster/members/b1/ports", { sequence = sequence,
-				replicas = { { topic = "t", topic_id = topic_id or id, partition = 0, port = port } } }, status or 204,
-				{ ["X-Veena-Session"] = "b1:" .. session, ["Content-Type"] = "application/json" }).json
+			return broker:post("ports", { sequence = sequence,
+				replicas = { { topic = "t", topic_id = topic_id or id, partition = 0, port = port } } }, status or 204).json
 		end
 		local function address()
 			local target = node:get("/v1/topics/t/targets", 200).json[1]
@@ -153,7 +153,7 @@ describe("the targets of a topic", function()
 		local restarted = register()
 		assert.is_nil(address())
 		report(5, 7005, 409)
-		session = restarted
+		broker = restarted
 		report(1, 7001)
 		assert.equal("b1:7001", address())
 	end)

@@ -1,5 +1,6 @@
 -- Large topics and many readers.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local streams = require "cluster.stream"
 
@@ -19,8 +20,7 @@ end
 
 describe("a large fleet", function()
 	harness.case("takes its partition limits from the settings", { nodes = 1, alone = true }, function(c)
-		local node = c:leader()
-		for i = 1, 30 do node:post("/v1/cluster/members", { id = "b" .. i, addr = "127.0.0.1:1" }, 201) end
+		local node = Fleet.build(c, { brokers = 30 }).node
 		assert.matches("108.*max_partitions", node:post("/v1/topics", { name = "a", partitions = 109 }, 400).json.error)
 		node:patch("/v1/settings", { default_partitions = 200 }, 200)
 		assert.equal(108, node:post("/v1/topics", { name = "a" }, 201).json.partitions)

@@ -1,5 +1,6 @@
 -- The OpenAPI file as a server serves it, its examples, and what the reference says about paging.
 
+local Fleet = require "cluster.fleet"
 local examples = require "openapi.examples"
 local harness = require "cluster.harness"
 local json = require "dkjson"
@@ -31,12 +32,10 @@ local function comparable(exchange)
 	return copy
 end
 
-local function add_brokers(node)
-	node:patch("/v1/settings", { failover_after_s = 600 }, 200)
-	for i = 1, 3 do
-		node:post("/v1/cluster/members",
-			{ id = "b" .. i, addr = "127.0.0.1:900" .. i, tags = { rack = ("abc"):sub(i, i) } }, 201)
-	end
+local function add_brokers(c)
+	Fleet.build(c, { settings = { failover_after_s = 600 }, brokers = 3, broker = function(i)
+		return { addr = "127.0.0.1:900" .. i, tags = { rack = ("abc"):sub(i, i) }, heartbeats = false }
+	end })
 end
 
 local function send(node, row, known)
@@ -62,7 +61,7 @@ end
 describe("the OpenAPI file", function()
 	harness.case("has examples that a server really returns", { nodes = 1, auth = "pw", flags = FLAGS }, function(c)
 		local node, known = c:leader(), {}
-		add_brokers(node)
+		add_brokers(c)
 		if os.getenv("REWRITE") then record(node) return end
 		local recorded = examples.read()
 		assert.equal(#examples.REQUESTS, #recorded)
@@ -100,7 +99,7 @@ describe("the reference on paging", function()
 	harness.case("says how each list continues and ends", { nodes = 1, flags = FLAGS }, function(c)
 		local node = c:leader()
 		local function get(target) return node:get(target, 200).json end
-		add_brokers(node)
+		add_brokers(c)
 		node:patch("/v1/cluster/members/b3", { placeable = false }, 200)
 		node:post("/v1/topics", { name = "t", partitions = 101 }, 201)
 		node:patch("/v1/cluster/members/b3", { placeable = true }, 200)

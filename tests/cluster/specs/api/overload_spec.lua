@@ -1,6 +1,7 @@
 -- Ten times what a cluster can write, from clients that do not wait for answers: it keeps its leader, its members can
 -- say that they live, and whoever is refused is told so.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local proc = harness.proc
 
@@ -75,8 +76,7 @@ describe("ten times what can be written", function()
 		harness.eventually(10000, "threads that wait for each other", function() return is_batch(leader, true) end)
 		load.stop()
 
-		local broker = leader:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1", store_id = "b1" }, 201).json
-		local headers = { ["X-Veena-Session"] = "b1:" .. broker.session }
+		local headers = Fleet.build(c):add_broker("b1", { store_id = "b1", heartbeats = false }).headers
 		load = flood(c, "ten", 10 * capacity)
 		local beats, slowest = 0, 0
 		begun = proc.now_ms()

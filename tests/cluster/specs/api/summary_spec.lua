@@ -1,5 +1,6 @@
 -- The summaries, filters and pages that let a client show a large cluster without reading all of it.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 
 local function column(rows, field)
@@ -18,23 +19,20 @@ end }]]
 local function case(name, test)
 	local flags = { "--own-partitions", "off", "--dead-after-s", "3600" }
 	harness.case(name, { nodes = 1, flags = flags }, function(c)
-		local node, sessions = c:leader(), {}
+		local node = c:leader()
 		harness.eventually(10000, "the server's member record", function() return node:status().members.alive == 1 end)
-		node:patch("/v1/settings", { failover_after_s = 3600 }, 200)
-		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
-		for id, rack in pairs { b1 = "r1", b2 = "r2", b3 = "r2" } do
-			local r = node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:1", tags = { rack = rack } }, 201)
-			sessions[id] = { ["X-Veena-Session"] = id .. ":" .. r.json.session }
-		end
+		local racks = { "r1", "r2", "r2" }
+		local fleet = Fleet.build(c, { timeouts = false, paused = { "rebalance" }, brokers = 3,
+			broker = function(i) return { tags = { rack = racks[i] } } end })
 		node:put("/v1/policies/placement", { source = PLACEMENT }, 200)
 		node:post("/v1/topics", { name = "eu.Orders", partitions = 6 }, 201)
 		node:post("/v1/topics", { name = "pay", partitions = 3, replicas = 2 }, 201)
-		test(node, function(path) return node:get("/v1/" .. path, 200).json end, sessions)
+		test(node, function(path) return node:get("/v1/" .. path, 200).json end, fleet.brokers)
 	end)
 end
 
 describe("summaries", function()
-	case("count every partition, whatever its state", function(node, get, sessions)
+	case("count every partition, whatever its state", function(node, get, brokers)
 		node:post("/v1/topics", { name = "waiting", partitions = 4 }, 201)
 		node:post("/v1/topics/eu.Orders/partitions/0/move", { target = "b3" }, 202)
 		node:post("/v1/topics/pay/partitions/1/replicas", { add = "b3", topic_id = get("topics/pay").id }, 200)
@@ -48,7 +46,7 @@ describe("summaries", function()
 
 		local etag = node:get("/v1/topics?detail=true", 200).headers.etag
 		for _, id in ipairs { "b2", "b1" } do
-			node:post("/v1/cluster/members/" .. id .. "/leave", { mode = "restart" }, 200, sessions[id])
+			brokers[id]:stop()
 		end
 		harness.eventually(10000, "leaderless partitions", function()
 			return #get("assignments?state=leaderless").assignments == 3

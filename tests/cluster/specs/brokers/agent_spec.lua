@@ -1,5 +1,6 @@
 -- `veena agent` with small drivers, and the demo.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local probe = require "cluster.probe"
@@ -277,10 +278,11 @@ describe("an agent", function()
 	harness.case("wakes an event-driven driver for a new leadership and a renewed lease", ALONE, function(c)
 		local node = c.nodes[1]
 		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
-		local peer, figures = probe.fake(c, "b2"), probe.start(c, "events")
+		local peer = Fleet.build(c):add_broker("b2", { tags = { rack = "b2" } })
+		local figures = probe.start(c, "events")
 		node:post("/v1/topics", { name = "t", partitions = 100, replicas = 2 }, 201)
 		eventually(10000, "half are writable", function() return figures().writable == 50 end)
-		peer("leave", { mode = "restart" })
+		peer:stop()
 		eventually(10000, "all are writable", function() return figures().writable == 100 end)
 		node:patch("/v1/settings", { failover_after_s = 1 }, 200)
 		node:pause()

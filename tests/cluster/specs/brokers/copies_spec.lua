@@ -1,5 +1,6 @@
 -- Data nodes with replicas: waiting for a co-located broker, and schema versions. conformance_spec.lua injects faults.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local datanodes = require "cluster.datanodes"
 local records = require "cluster.records"
@@ -8,35 +9,28 @@ local get, post = datanodes.get, datanodes.post
 local PARTITIONS = harness.scaled(6, 30)
 
 local lines, rows = datanodes.lines, records.assignments
-local wait_whole, wait_progress = records.wait_in_sync, records.wait_progress
+local wait_progress = records.wait_progress
 
 describe("data nodes with copies", function()
 	-- A veenad owns partitions by default, and its own data node comes last: whoever copies from it waits, and says so.
 	harness.case("wait for the broker of a server that has none yet", { nodes = 1, alone = true }, function(c)
-		assert(os.execute("mkdir -p " .. c.dir .. "/disks"))
 		post(c, "/v1/topics", { name = "single", partitions = 4 }, 201)
-		for _, id in ipairs { "b1", "b2" } do datanodes.start(c, id) end
-		harness.eventually(15000, "both data nodes", function() return #get(c, "/v1/cluster/members").members == 3 end)
+		local fleet = Fleet.build(c, { datanodes = 2 })
 		post(c, "/v1/topics", { name = "orders", partitions = PARTITIONS, replicas = 3 }, 201)
 		for _, id in ipairs { "b1", "b2" } do
 			harness.eventually(15000, id .. " says for whom it waits", function()
 				return harness.read(("%s/%s.datanode.log"):format(c.dir, id)):find("waits for n1, which has no data node", 1, true)
 			end)
 		end
-		datanodes.start(c, "n1", true)
-		wait_progress(c, { "b1", "b2", "n1" }, wait_whole(c, 3))
+		fleet:add_datanodes { "n1" }
+		wait_progress(c, { "b1", "b2", "n1" }, fleet:wait("in sync", "orders", 3))
 		harness.eventually(15000, "no move is left", function() return #get(c, "/v1/cluster/moves").moves == 0 end)
 	end)
 
 	-- Each record says by which version of the topic's schema it was checked. A broker that catches up on several
 	-- versions receives them in order.
-	harness.case("check records by the latest version of the schema", {
-		nodes = 1, alone = true, flags = { "--own-partitions", "off" },
-	}, function(c)
-		assert(os.execute("mkdir -p " .. c.dir .. "/disks"))
-		datanodes.start(c, "b1")
-		harness.eventually(15000, "the data node", function() return #get(c, "/v1/cluster/members").members == 2 end)
-		post(c, "/v1/topics", { name = "orders", partitions = 1, replicas = 2 }, 201)
+	Fleet.case("check records by the latest version of the schema",
+		{ datanodes = 1, topics = { { name = "orders", partitions = 1, replicas = 2 } } }, function(_, c)
 		local function put_schema(version)
 			c.nodes[1]:put("/v1/topics/orders/schema/" .. version, { maxLength = 100 + version }, 200)
 		end

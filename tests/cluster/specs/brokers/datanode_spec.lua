@@ -2,6 +2,7 @@
 -- the leader killed in the middle of each. In the end everything is balanced, every partition has one owner and all its
 -- records, at most max_moves moves were ever under way, and nobody wrote beside the owner.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local datanodes = require "cluster.datanodes"
 
@@ -161,12 +162,7 @@ describe("data nodes", function()
 			"--max-moves", tostring(MAX_MOVES) },
 	}, function(c)
 		local three, five = { "n1", "n2", "n3" }, { "n1", "n2", "n3", "n4", "n5" }
-		assert(os.execute("mkdir -p " .. c.dir .. "/disks"))
-		for _, id in ipairs(three) do start_datanode(c, id, true) end
-		harness.eventually(10000, "three members", function()
-			return #get(c, "/v1/cluster/members").members == 3
-		end)
-		post(c, "/v1/topics", { name = "orders", partitions = PARTITIONS }, 201)
+		Fleet.build(c, { datanodes = three, topics = { { name = "orders", partitions = PARTITIONS } } })
 		wait_balanced(c, three, 10000)
 
 		-- 3 -> 5, the leader killed while partitions move.

@@ -1,5 +1,6 @@
 -- Both example brokers on disks that fill up, damage a log or lose one, and after a power cut.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 local proc = harness.proc
@@ -15,10 +16,11 @@ local function read(path)
 	return file and file:read("a")
 end
 
-local Fleet = {}
-Fleet.__index = Fleet
+-- Brokers of either kind, with access to their logs.
+local Site = {}
+Site.__index = Site
 
-function Fleet:start(id, flag)
+function Site:start(id, flag)
 	local url = "http://127.0.0.1:" .. self.node.http_port
 	local argv = { VEENA, "--url", url, "run", "contrib/datanode/datanode.lua", "--id", id, "--root", self.root }
 	if self.is_go then -- The server's port is free on every other loopback address.
@@ -33,22 +35,22 @@ function Fleet:start(id, flag)
 	eventually(id .. " registers", function() return (read(argv.out) or ""):find("registered"), read(argv.out) end)
 end
 
-function Fleet:stop(id, signal)
+function Site:stop(id, signal)
 	proc.kill(self.pids[id], signal or proc.SIGTERM)
 	local status = proc.wait(self.pids[id], 40000)
 	assert(signal or status == 0, read(("%s/%s.out"):format(self.c.dir, id)))
 end
 
-function Fleet:partition(topic) return self.node:get("/v1/topics/" .. topic .. "/partitions/0", 200).json end
+function Site:partition(topic) return self.node:get("/v1/topics/" .. topic .. "/partitions/0", 200).json end
 
-function Fleet:path(id, topic)
+function Site:path(id, topic)
 	return ("%s/%s/%s%s-%s-0.log"):format(self.root, id, self.is_go and "" or "live/", topic, self.ids[topic])
 end
 
-function Fleet:count(id, topic) return select(2, (read(self:path(id, topic)) or ""):gsub("\n", "")) end
+function Site:count(id, topic) return select(2, (read(self:path(id, topic)) or ""):gsub("\n", "")) end
 
 -- Adds at least five records on these brokers. The data node writes by itself.
-function Fleet:write(topic, ...)
+function Site:write(topic, ...)
 	local before = self:count(..., topic)
 	if self.is_go then self.sh:ok(("seq 5 | example-broker produce %s 0"):format(topic)) end
 	for _, id in ipairs { ... } do
@@ -56,27 +58,27 @@ function Fleet:write(topic, ...)
 	end
 end
 
-function Fleet:create(topic, ...)
+function Site:create(topic, ...)
 	local body = { name = topic, partitions = 1, replicas = select("#", ...) }
 	self.ids[topic] = self.node:post("/v1/topics", body, 201).json.id
 	self:write(topic, ...)
 end
 
 -- Overwrites the first byte of the third record.
-function Fleet:damage(id, topic)
+function Site:damage(id, topic)
 	local file <close> = assert(io.open(self:path(id, topic), "r+b"))
 	assert(file:seek("set", #file:read("L") + #file:read("L")) and file:write("#"))
 end
 
-function Fleet:is_damaged(id, topic) return read(self:path(id, topic)):find("\n#") ~= nil end
+function Site:is_damaged(id, topic) return read(self:path(id, topic)):find("\n#") ~= nil end
 
-function Fleet:health() return self.node:get("/v1/health").body end
+function Site:health() return self.node:get("/v1/health").body end
 
-function Fleet:wait_health(pattern)
+function Site:wait_health(pattern)
 	eventually("health shows " .. pattern, function() return self:health():find(pattern), self:health() end)
 end
 
-function Fleet:wait_repaired(id, topic)
+function Site:wait_repaired(id, topic)
 	eventually(id .. " is repaired", function()
 		local health = self:health()
 		return not (self:is_damaged(id, topic) or health:find("broker_fault") or health:find('"code":"under_replicated"')),
@@ -86,9 +88,8 @@ end
 
 local function begin(c, is_go, brokers, root)
 	local f = setmetatable({ c = c, node = c.nodes[1], sh = shell(c), is_go = is_go, root = root or c.dir .. "/disks",
-		pids = {}, ids = {} }, Fleet)
-	f.node:patch("/v1/settings", { failover_after_s = 4, dead_after_s = 600 }, 200)
-	f.node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
+		pids = {}, ids = {} }, Site)
+	Fleet.build(c, { settings = { failover_after_s = 4, dead_after_s = 600 }, paused = { "rebalance" } })
 	for i = 1, brokers do f:start("b" .. i) end
 	return f
 end
@@ -426,16 +427,11 @@ describe("partitions with lost records", function()
 end)
 
 describe("an owner that discards its log", function()
-	harness.case("has the loss recorded, which no other broker can do", CLUSTER, function(c)
-		local node = c.nodes[1]
-		local function register(id)
-			local r = node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:1" }, 201)
-			return { ["X-Veena-Session"] = id .. ":" .. r.json.session }
-		end
-		local owner = register("b1")
+	Fleet.case("has the loss recorded, which no other broker can do", { brokers = 1 }, function(fleet, c)
+		local node, owner = fleet.node, fleet.brokers.b1.headers
 		local id = node:post("/v1/topics", { name = "t", partitions = 1, replicas = 1 }, 201).json.id
 		local path, body = "/v1/topics/t/partitions/0/resign", { topic_id = id, leader_epoch = 0, data_lost = true }
-		node:post(path, body, 409, register("b2"))
+		node:post(path, body, 409, fleet:add_broker("b2").headers)
 		node:post(path, { topic_id = id, leader_epoch = 0 }, 409, owner)
 		assert.not_matches("records_lost", node:get("/v1/health").body)
 		node:post(path, body, 200, owner)

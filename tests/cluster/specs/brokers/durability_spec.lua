@@ -1,6 +1,7 @@
 -- Real data nodes lose no acknowledged record under broker and server faults. `make chaos` repeats the faults in a
 -- random order, each together with a server fault.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
@@ -18,20 +19,13 @@ end
 -- Progress comes first: until a restarted broker registers, the assignments still show it in sync.
 local function wait_healthy(c, ids, list)
 	records.wait_progress(c, ids, list)
-	return records.wait_in_sync(c, 3)
+	return c.fleet:wait("in sync", "orders", 3)
 end
 
 local function begin(c, ids)
-	c:leader():patch("/v1/settings", { failover_after_s = 3 }, 200)
-	assert(os.execute("mkdir -p " .. c.dir .. "/disks"))
-	for _, id in ipairs(ids) do start(c, id) end
-	for _, id in ipairs(ids) do
-		harness.eventually(15000, id .. " is registered", function()
-			return (datanodes.get(c, "/v1/cluster/members/" .. id) or {}).store_id
-		end)
-	end
-	datanodes.post(c, "/v1/topics", { name = "orders", partitions = PARTITIONS, replicas = 3, min_in_sync = 2 }, 201)
-	return wait_healthy(c, ids, records.wait_in_sync(c, 3))
+	Fleet.build(c, { settings = { failover_after_s = 3 }, datanodes = ids,
+		topics = { { name = "orders", partitions = PARTITIONS, replicas = 3, min_in_sync = 2 } } })
+	return wait_healthy(c, ids, c.fleet:wait("in sync", "orders", 3))
 end
 
 local function finish(c, ids, list)
@@ -105,16 +99,10 @@ describe("one server", function()
 		end)
 	end)
 
-	harness.case("keeps every log until `veena elect` chooses the best", {
-		nodes = 1, alone = true, flags = { "--own-partitions", "off" },
-	}, function(c)
-		local node, sessions = c:leader(), {}
-		local function register_all()
-			for _, id in ipairs { "b1", "b2", "b3" } do
-				local r = node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:1", features = { "log_ends" } }, 201)
-				sessions[id] = { ["X-Veena-Session"] = id .. ":" .. r.json.session }
-			end
-		end
+	local BROKERS = { brokers = 3, broker = { features = { "log_ends" } }, timeouts = false }
+
+	Fleet.case("keeps every log until `veena elect` chooses the best", BROKERS, function(fleet, c)
+		local node = fleet.node
 		local function elect(option)
 			local argv = datanodes.command(c, os.getenv("VEENA") or "build/veena", "admin", "elect", "orders/0", option)
 			argv.out = c.dir .. "/elect" .. option
@@ -122,20 +110,18 @@ describe("one server", function()
 			assert.equal(0, code, harness.read(argv.out))
 			return harness.read(argv.out)
 		end
-		node:patch("/v1/settings", { dead_after_s = 600, failover_after_s = 600 }, 200)
-		register_all()
 		node:post("/v1/topics", { name = "orders", partitions = 1, replicas = 3 }, 201)
-		register_all()
+		Fleet.build(c, BROKERS) -- All of them restart.
 		local a = records.assignments(c)[1]
 		for id, leo in pairs { b1 = 5, b2 = 7 } do
-			node:post("/v1/cluster/members/" .. id .. "/inventory", { partitions = {
+			fleet.brokers[id]:post("inventory", { partitions = {
 				{ topic = a.topic, topic_id = a.topic_id, partition = 0, leader_epoch = a.leader_epoch, epoch = 1, leo = leo },
-			} }, 200, sessions[id])
+			} })
 		end
 		assert.matches("b2: epoch 1, log end 7 (would lead)", elect("--dry-run"), 1, true)
 		assert.equal("leaderless", records.assignments(c)[1].state)
 		local replicas = "/v1/topics/orders/partitions/0/replicas"
-		for id in pairs(sessions) do
+		for id in pairs(fleet.brokers) do
 			assert.equal("not_in_sync", node:post(replicas, { topic_id = a.topic_id, remove = id }, 409).json.code)
 		end
 		elect("--yes")

@@ -1,5 +1,6 @@
 -- An operator's ordinary mistakes, with real brokers: expired and revoked credentials, a deleted topic, a lost volume.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local page = require "docs.page"
@@ -26,12 +27,6 @@ local function reason(node, code)
 	end
 end
 
-local function wait_registered(c, ids)
-	for _, id in ipairs(ids) do
-		eventually(10000, id .. " registers", function() return datanodes.get(c, "/v1/cluster/members/" .. id) end)
-	end
-end
-
 describe("a broker's credentials", function()
 	harness.case("warn before they expire, and are named as the cause afterwards", { auth = PASSWORD, flags = FLAGS },
 		function(c)
@@ -39,8 +34,7 @@ describe("a broker's credentials", function()
 		sh:ok("veena settings set failover_after_s=2 && veena tokens create brokers --ttl 1d >token")
 		c.token_user = "brokers"
 		c:settle()
-		for _, id in ipairs { "b1", "b2" } do datanodes.start(c, id) end
-		wait_registered(c, { "b1", "b2" })
+		Fleet.build(c, { datanodes = { "b1", "b2" } })
 		sh:ok("veena topics create orders -p 1 -r 2")
 		assert.is_nil(reason(node, "token_expiring"))
 
@@ -79,7 +73,7 @@ describe("a broker's credentials", function()
 		sh:ok("veena tokens create brokers >token && veena tokens create brokers >unused")
 		c.token_user = "brokers"
 		datanodes.start(c, "b2")
-		wait_registered(c, { "b1", "b2" })
+		Fleet.build(c):wait("registered", { "b1", "b2" })
 		node:get("/v1/logins", 403, harness.as("brokers:" .. PASSWORD))
 		sh:ok("veena logins | grep 'b1 .*(password)' && veena logins | grep b2 | grep $(cut -d_ -f2 token)")
 		assert.not_matches("warning", sh:ok("veena --yes tokens revoke $(cat unused)"))
@@ -114,8 +108,7 @@ describe("a deleted topic", function()
 		{ nodes = 1, auth = PASSWORD, flags = FLAGS }, function(c)
 		local sh, node = begin(c), c.nodes[1]
 		c.datanode_keep_s = 3
-		for _, id in ipairs(IDS) do datanodes.start(c, id) end
-		wait_registered(c, IDS)
+		Fleet.build(c, { datanodes = IDS })
 		sh:write("first.jsonl", [[
 			{"kind":"topic","name":"orders","partitions":2,"replicas":3,"min_in_sync":2,"visibility_timeout_ms":7000}
 			{"kind":"topic","name":"other","partitions":1,"replicas":3,"labels":{"team":"orders"}}
@@ -153,15 +146,11 @@ describe("a deleted topic", function()
 
 	harness.case("is adopted only from inventories that are newer than the hold", { nodes = 1, flags = FLAGS }, function(c)
 		local sh, node = shell(c), c.nodes[1]
-		local session = node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201).json.session
-		local function post(action, body)
-			return node:post("/v1/cluster/members/b1/" .. action, body or "{}", 200,
-				{ ["X-Veena-Session"] = "b1:" .. session, ["Content-Type"] = "application/json" }).json
-		end
+		local broker = Fleet.build(c):add_broker("b1")
 		local id = node:post("/v1/topics", { name = "t", partitions = 1, replicas = 1 }, 201).json.id
 		local function report(leo)
-			assert.is_true(post("heartbeat").recovery.inventory_wanted)
-			post("inventory", { complete = true,
+			assert.is_true(broker:post("heartbeat").json.recovery.inventory_wanted)
+			broker:post("inventory", { complete = true,
 				partitions = { { topic = "t", topic_id = id, partition = 0, epoch = 0, leo = leo } } })
 		end
 		sh:ok("veena recovery hold")
@@ -206,8 +195,7 @@ describe("a broker's lost volume", function()
 		function(c)
 		local sh, node = begin(c), c.nodes[1]
 		sh:ok("veena settings set failover_after_s=2")
-		for _, id in ipairs(IDS) do datanodes.start(c, id) end
-		wait_registered(c, IDS)
+		Fleet.build(c, { datanodes = IDS })
 		sh:ok("veena topics create orders -p 1 -r 3 --min-in-sync 2 && veena health --wait")
 		local a = node:get("/v1/topics/orders/partitions/0", 200).json
 		local id = a.owner_id

@@ -1,5 +1,6 @@
 -- Data nodes that run but cannot serve, and ones that crash.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local eventually, get, post = harness.eventually, datanodes.get, datanodes.post
@@ -21,10 +22,8 @@ local function wait_for_write(c, former)
 end
 
 local function begin(c, replicas, failover_after_s)
-	c.nodes[1]:patch("/v1/settings", { failover_after_s = failover_after_s, dead_after_s = 600 }, 200)
-	for _, id in ipairs(IDS) do datanodes.start(c, id) end
-	eventually(30000, "the brokers register", function() return #get(c, "/v1/cluster/members").members == 4 end)
-	post(c, "/v1/topics", { name = "t", partitions = 1, replicas = replicas, min_in_sync = math.min(replicas, 2) }, 201)
+	Fleet.build(c, { settings = { failover_after_s = failover_after_s, dead_after_s = 600 }, datanodes = IDS,
+		topics = { { name = "t", partitions = 1, replicas = replicas, min_in_sync = math.min(replicas, 2) } } })
 end
 
 local function assert_nothing_lost(c, former, a)

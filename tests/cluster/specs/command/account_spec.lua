@@ -1,6 +1,6 @@
 -- Every view gives the same account of the cluster, and the defaults and messages serve a newcomer.
 
-local fake_workers = require "cluster.fake_workers"
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 local eventually = harness.eventually
@@ -8,11 +8,8 @@ local eventually = harness.eventually
 local WITH_BROKERS = { nodes = 1, flags = { "--own-partitions", "off", "--dead-after-s", "3600" } }
 local PASSWORD = "correct horse"
 
--- Returns a function that sends a request in the broker's name.
-local function add_broker(node, id)
-	local member = { id = id, addr = "127.0.0.1:" .. 9000 + tonumber(id:sub(2)), tags = { rack = id } }
-	local session = { ["X-Veena-Session"] = id .. ":" .. node:post("/v1/cluster/members", member, 201).json.session }
-	return function(action, body) return node:post("/v1/cluster/members/" .. id .. "/" .. action, body, 200, session) end
+local function add_broker(c, id)
+	return Fleet.build(c):add_broker(id, { addr = "127.0.0.1:" .. 9000 + tonumber(id:sub(2)), tags = { rack = id } })
 end
 
 local function find(list, field, value)
@@ -27,7 +24,7 @@ describe("all views", function()
 	harness.case("call a silent broker down and its partition offline before it is dead", WITH_BROKERS, function(c)
 		local node, sh = c:leader(), shell(c)
 		node:patch("/v1/settings", { failover_after_s = 3600 }, 200)
-		add_broker(node, "b1")
+		add_broker(c, "b1"):silence()
 		sh:ok("veena topics create t --partitions 1", "created t with 1 partition\neach partition has 1 replica")
 		sh:ok("veena topics get t", "online")
 		node:patch("/v1/settings", { failover_after_s = 2 }, 200)
@@ -67,9 +64,9 @@ describe("all views", function()
 		local node, sh = c:leader(), shell(c)
 		node:patch("/v1/settings", { failover_after_s = 3600 }, 200)
 		node:post("/v1/topics", { name = "jobs", partitions = 1, stateless = true }, 201)
-		local fleet = fake_workers(node)
-		local worker = fleet:add({ "jobs" }, { rack = "a" }, { reports_states = true })
-		fleet:settle(1)
+		local fleet = Fleet.build(c)
+		local worker = fleet:add_worker({ "jobs" }, { rack = "a" }, { reports_states = true })
+		fleet:wait("even", 1)
 		local shard = node:get("/v1/map", 200).json.partitions[1]
 		assert.same({ "starting", "arriving" }, { shard.condition.state, shard.replicas[worker.id] })
 		worker:report("failed", nil, "no database")
@@ -90,8 +87,8 @@ describe("a create", function()
 		local node, sh = c:leader(), shell(c)
 		node:patch("/v1/settings", { failover_after_s = 3600 }, 200)
 		sh:ok("veena topics create early --replicas 2", "each partition will have 2 replicas")
-		add_broker(node, "b1")
-		add_broker(node, "b2")
+		add_broker(c, "b1")
+		add_broker(c, "b2")
 		sh:ok("veena topics create two --replicas 2", "each partition has 2 replicas")
 		sh:ok("veena topics create three --replicas 3", "only 2 of 3 replicas could be placed")
 	end)
@@ -101,15 +98,15 @@ describe("the log", function()
 	harness.case("shows who set which values, without secrets or bookkeeping", { nodes = 1, auth = PASSWORD }, function(c)
 		local node, sh = c:leader(), shell(c)
 		local veena = ("VEENA_USER=admin VEENA_PASSWORD='%s' veena "):format(PASSWORD)
-		local b1 = add_broker(node, "b1")
+		local b1 = add_broker(c, "b1")
 		node:post("/v1/topics", { name = "clicks", partitions = 4, replicas = 2 }, 201)
 		node:patch("/v1/topics/clicks", { retention_ms = 7200000, labels = { team = 'a "b" {c}' } }, 200)
 		node:patch("/v1/settings", { max_moves = 0, site_tag = "zone" }, 200)
 		node:post("/v1/users", { username = "ann", password = "never-shown", grants = { { action = "observe" } } }, 201)
 		local token = node:post("/v1/tokens", { username = "ann" }, 201).json.token
 		node:post("/v1/control/rebalance/pause", { reason = "night", for_s = 5400 }, 200)
-		b1("faults", { sequence = 1, broker = "disk full" })
-		b1("faults", { sequence = 2 })
+		b1:post("faults", { sequence = 1, broker = "disk full" })
+		b1:post("faults", { sequence = 2 })
 
 		local out = sh:ok(veena .. "log")
 		for _, text in ipairs {

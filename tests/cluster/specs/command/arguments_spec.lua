@@ -1,5 +1,6 @@
 -- Whatever a user types takes effect, or is refused before anything is sent.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 
@@ -12,8 +13,7 @@ describe("a dry run", function()
 		node:stop()
 		sh:ok("veena export --drop --data n1 fsm.db")
 		node:start():wait_ready()
-		sh:ok("veena settings set failover_after_s=10m")
-		node:post("/v1/cluster/members", { id = "b7", addr = "127.0.0.1:1" }, 201)
+		Fleet.build(c, { timeouts = false, brokers = { "b7" } })
 		sh:ok("veena topics create orders --partitions 4 && veena topics create audit --partitions 4 && "
 			.. "veena topics create copy --parent orders && veena policy set rebalance tolerance=0.2 && "
 			.. "veena policy set rebalance tolerance=0.3")

@@ -1,5 +1,6 @@
 -- The `veena` command as a person or a script meets it: exit codes, tables, what --json prints, help.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local proc = harness.proc
 
@@ -102,7 +103,7 @@ describe("command", function()
 			local code, out, err = veena(at .. words)
 			assert(code == 0 and out:find(text, 1, true), out .. (err or ""))
 		end
-		local registered = node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:9000" }, 201).json
+		local fleet = Fleet.build(c, { brokers = 1 })
 		says("members label b1 rack=r1,old", "labelled b1")
 		says("members get b1", "rack=r1")
 		says("members cordon b1", "cordoned b1")
@@ -116,21 +117,17 @@ describe("command", function()
 		refuses(1, at .. "--yes decommission n1", "below_min_voters")
 		says("decommission n1 --dry-run", "below_min_voters")
 		refuses(1, at .. "members lost b1", "member_alive")
-		node:post("/v1/cluster/members/b1/leave", { mode = "restart" }, 200,
-			{ ["X-Veena-Session"] = "b1:" .. registered.session })
+		fleet.brokers.b1:stop()
 		refuses(1, at .. "members lost b1", "data_loss", "`--accept-data-loss`")
 		refuses(2, at .. "members lost b1 --accept-data-loss", "--yes")
 		says("--yes members lost b1 --accept-data-loss --reason fire", "declared b1 lost")
 		refuses(1, at .. "members get b1", "member_not_found")
 		-- What b1 had must not come to b2, which could not give it back: nothing moves here.
-		harness.eventually(10000, "all is placed anew", function()
-			return #node:get("/v1/assignments?state=unplaced", 200).json.assignments == 0
-		end)
-		node:post("/v1/cluster/members", { id = "b2", addr = "127.0.0.1:9000" }, 201)
+		fleet:wait("placed")
+		fleet:add_broker("b2")
 		says("--yes decommission b2 --wait", "b2 is drained and removed")
 		-- Who holds nothing goes without a word about data.
-		local idle = node:post("/v1/cluster/members", { id = "b3", addr = "127.0.0.1:9000" }, 201).json
-		node:post("/v1/cluster/members/b3/leave", { mode = "restart" }, 200, { ["X-Veena-Session"] = "b3:" .. idle.session })
+		fleet:add_broker("b3"):stop()
 		says("members lost b3 --dry-run", "removing lost member b3 would succeed")
 		refuses(2, at .. "members lost b3", "--yes")
 		says("--yes members lost b3", "declared b3 lost: 0 partitions")
@@ -478,7 +475,7 @@ describe("command", function()
 			return #c.nodes[1]:get("/v1/cluster/members", 200).json.members == 3
 		end)
 		assert(veena("--url " .. url .. " topics create orders --partitions 6") == 0)
-		c:leader():post("/v1/cluster/members", { id = "b7", addr = "127.0.0.1:1" }, 201)
+		Fleet.build(c):add_broker("b7", { heartbeats = false })
 		local said = {}
 		local before = {
 			["veenad"] = function()
@@ -492,10 +489,7 @@ describe("command", function()
 					return c.nodes[1]:get("/v1/cluster/members/b7", 200).json.labels.rack
 				end)
 				-- The maintenance ends only after a new heartbeat.
-				local session = c:leader():post("/v1/cluster/members", { id = "b7", addr = "127.0.0.1:1" }).json.session
-				c:spawn { "sh", "-c", ("while sleep 0.3; do curl -s -d {} -H 'Content-Type: application/json' "
-					.. "-H 'X-Veena-Session: b7:%s' %s/v1/cluster/members/b7/heartbeat; done"):format(session, url),
-					out = c.dir .. "/b7.log" }
+				Fleet.build(c):add_broker("b7")
 			end,
 			["veena servers remove"] = function() c.nodes[3]:kill() end,
 			["veena members lost"] = function()

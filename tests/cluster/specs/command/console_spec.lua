@@ -1,5 +1,6 @@
 -- The REPL as a console, typed in tmux: values, pasting, history, completion, and the tasks of its guide.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 local with_screen = require "cluster.screen"
@@ -12,7 +13,7 @@ describe("the console", function()
 	harness.case("prints lists of records as tables, and other values indented", { nodes = 1 }, function(c)
 		local sh = shell(c)
 		sh:ok("veena topics create t --partitions 12 && veena topics create u")
-		c:leader():post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201)
+		Fleet.build(c, { brokers = 1 })
 		with_screen(c, 60, 50, function(s)
 			s:run("r = {} for _, a in ipairs(assignments()) do\nif a.partition > 9 then r[#r + 1] = a end end")
 			local filtered = "TOPIC  PARTITION  STATE   LEADER  REPLICAS\nt      10         online  n1      n1\n"
@@ -85,7 +86,7 @@ describe("the console", function()
 	harness.case("completes the fields of values, and changes nothing", { nodes = 1 }, function(c)
 		local sh = shell(c)
 		sh:ok("veena topics create orders && veena settings set max_moves=0 dead_after_s=1h failover_after_s=1h")
-		c:leader():post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1", tags = { rack = "a" } }, 201)
+		Fleet.build(c):add_broker("b1", { tags = { rack = "a" }, heartbeats = false })
 		with_screen(c, 80, 30, function(s)
 			local function completes(typed, expected)
 				s:clear()

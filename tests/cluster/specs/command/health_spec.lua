@@ -1,12 +1,12 @@
 -- `veena health` and GET /v1/health. docs_spec.lua runs the procedures that use them.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
 local proc = harness.proc
 
 local VEENA = os.getenv("VEENA") or "build/veena"
-local MEMBERS = "/v1/cluster/members"
 
 local function options(extra)
 	extra.auth, extra.flags = "health password", { "--own-partitions", "off" }
@@ -31,11 +31,6 @@ local function wait_reason(node, code, server)
 		end
 		return nil, r.body
 	end)
-end
-
-local function register(node, id)
-	local session = node:post(MEMBERS, { id = id, addr = "127.0.0.1:9" }, 201).json.session
-	return { ["X-Veena-Session"] = id .. ":" .. session }
 end
 
 describe("health", function()
@@ -74,9 +69,7 @@ describe("health", function()
 	harness.case("guards partitions, and notices a second cluster", options { nodes = 2, alone = true, start = false },
 	function(c)
 		local node = c.nodes[1]:start():wait_ready()
-		node:patch("/v1/settings", { dead_after_s = 600, failover_after_s = 300 }, 200)
-		local b1, b2 = register(node, "b1"), register(node, "b2")
-		register(node, "b3")
+		local brokers = Fleet.build(c, { timeouts = false, brokers = 3 }).brokers
 		node:post("/v1/topics", { name = "strict", partitions = 3, replicas = 3, min_in_sync = 2 }, 201)
 		health(c, 0, "b1          can be stopped now", "--wait", "--without", "b1")
 		node:post("/v1/control/failover/pause", { reason = "test" }, 200)
@@ -86,11 +79,11 @@ describe("health", function()
 		health(c, 1, "1 partition without replication would go offline", "--without", "b1")
 		health(c, 0, "can be stopped now", "--without", "b1", "--ignore", "only_replica")
 
-		node:post(MEMBERS .. "/b1/leave", { mode = "restart" }, 200, b1)
+		brokers.b1:stop()
 		health(c, 1, "3 partitions would have fewer in-sync replicas than min_in_sync", "--without", "b2")
 		health(c, 1, "1 member is down: b1")
 		assert.equal("critical", wait_reason(node, "offline").status)
-		node:post(MEMBERS .. "/b2/leave", { mode = "restart" }, 200, b2)
+		brokers.b2:stop()
 		health(c, 1, "3 partitions would have no in-sync replica left", "--without", "b3")
 
 		c.nodes[2]:start():wait_ready()
@@ -103,7 +96,7 @@ describe("health", function()
 		c:start()
 		local leader, follower = c:leader(), c:follower()
 		health(c, 0, "3 of 3 healthy", "--wait")
-		register(leader, "b1")
+		Fleet.build(c, { brokers = 1 })
 		leader:post("/v1/topics", { name = "single" }, 201)
 		health(c, 1, "only_replica", "--without", "b1")
 		health(c, 0, "can be stopped now", "--wait", "--without", follower.id)

@@ -1,5 +1,6 @@
 -- A script can run twice: a command succeeds if the state that it names already holds.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local json = require "dkjson"
 local shell = require "cluster.shell"
@@ -16,10 +17,7 @@ end
 describe("a repeated command", function()
 	harness.case("succeeds if its state holds, and fails for a mistyped name", { nodes = 1, flags = FLAGS }, function(c)
 		local sh, node = shell(c), c:leader()
-		sh:ok("veena settings set failover_after_s=10m")
-		for _, id in ipairs { "b1", "b2", "b3", "gone" } do
-			node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:1" }, 201)
-		end
+		Fleet.build(c, { timeouts = false, brokers = { "b1", "b2", "b3", "gone" } })
 		sh:ok("veena -y decommission gone --wait && veena members cordon b3 && veena topics create t --replicas 2 && "
 			.. "for t in one audit other; do veena topics create $t; done")
 		local leader = node:get("/v1/topics/t/partitions/0", 200).json.owner_id

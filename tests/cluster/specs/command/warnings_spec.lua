@@ -1,5 +1,6 @@
 -- What the API and the commands announce: partitions that go out of service, partial previews and interrupted waits.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 local eventually = harness.eventually
@@ -13,13 +14,10 @@ local function sign_in(c)
 	return sh
 end
 
--- The brokers send no heartbeats, and the settings are such that none is missed.
 local function begin(c, brokers)
-	local node = c.nodes[1]
-	node:patch("/v1/settings", { failover_after_s = 3600, dead_after_s = 3600, max_partitions = 4000 }, 200)
-	node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
-	for i = 1, brokers do node:post("/v1/cluster/members", { id = "b" .. i, addr = "127.0.0.1:" .. i }, 201) end
-	return node, sign_in(c)
+	local fleet = Fleet.build(c, { timeouts = false, settings = { max_partitions = 4000 }, paused = { "rebalance" },
+		brokers = brokers })
+	return fleet.node, sign_in(c)
 end
 
 describe("load", function()
@@ -139,7 +137,7 @@ describe("a drain", function()
 		eventually(30000, "b1 owns the topic", function()
 			return node:get("/v1/cluster/members/b1", 200).json.owned_partitions == 4000
 		end)
-		node:post("/v1/cluster/members", { id = "b2", addr = "127.0.0.1:2" }, 201)
+		c.fleet:add_broker("b2")
 		assert.matches("did not check %d+ of 4000 replicas", sh:ok("veena decommission b1 --dry-run"))
 		-- A sample of each topic still finds an obstacle that only a small one has.
 		for _, name in ipairs { "a", "c" } do node:post("/v1/topics", { name = name, partitions = 1000 }, 201) end

@@ -1,5 +1,6 @@
 -- On a terminal, the tables use the dashboard's words. In a pipe, they keep their columns.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 
@@ -13,18 +14,16 @@ local function squeezed(text) return (text:gsub(" +", " ")) end
 
 describe("the tables", function()
 	harness.case("have one word for one thing on a terminal", { nodes = 1, flags = FLAGS }, function(c)
-		local sh, node = shell(c), c:leader()
-		sh:ok("veena settings set failover_after_s=10m")
+		local sh = shell(c)
+		local fleet = Fleet.build(c, { timeouts = false })
 		sh:ok("veena topics create waiting --partitions 1 && veena control pause placement test")
 		assert.equal("nil\n", sh:ok([[veena -e 'assignments"waiting"[1].leader']]))
 		sh:ok("veena -y topics delete waiting && veena control resume placement")
-		local sessions = {}
-		for _, id in ipairs { "b1", "b2" } do
-			sessions[id] = node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:1" }, 201).json.session
-		end
+		fleet:add_broker("b1")
+		fleet:add_broker("b2")
 		sh:ok("veena topics create t --partitions 1 --replicas 2 && veena topics create jobs --stateless --partitions 1")
 		sh:start("exec veena worker --topic jobs --name w --ready-after 0 -- sleep 600")
-		node:post("/v1/cluster/members/b2/leave", { mode = "restart" }, 200, { ["X-Veena-Session"] = "b2:" .. sessions.b2 })
+		fleet.brokers.b2:stop()
 		sh:ok("veena members cordon b2")
 		harness.eventually(10000, "the shard runs", function() return sh:ok("veena route jobs key", "running") end)
 

@@ -1,6 +1,7 @@
 -- The dashboard in Chromium, with authentication on, served by a follower behind nginx under a sub-path.
 -- With SHOTS=DIRECTORY in the environment, the test also saves screenshots there.
 
+local Fleet = require "cluster.fleet"
 local browser = require "cluster.browser"
 local harness = require "cluster.harness"
 local Page = require "cluster.dashboard_page"
@@ -24,25 +25,24 @@ local function start_proxy(c, node)
 	return ("127.0.0.1:%d/ops/veena/"):format(port)
 end
 
--- Returns each broker's session header. The last broker reports no load.
+-- Returns the brokers by id. The last broker reports no load.
 local function populate(leader)
-	local sessions = {}
+	local fleet = Fleet.build(leader.cluster)
 	for i = 1, BROKERS do
-		local id = "broker-" .. i
-		local member = { id = id, addr = "127.0.0.1:" .. 9000 + i, tags = { rack = "r" .. (i - 1) % 3 + 1 } }
-		sessions[id] = { ["X-Veena-Session"] = id .. ":" .. leader:post("/v1/cluster/members", member, 201).json.session }
+		local broker = fleet:add_broker("broker-" .. i,
+			{ addr = "127.0.0.1:" .. 9000 + i, tags = { rack = "r" .. (i - 1) % 3 + 1 }, heartbeats = false })
 		local stats = { bytes = (200 + 30 * i) * GIB, capacity = 1000 * GIB }
-		if i < BROKERS then leader:post("/v1/cluster/members/" .. id .. "/stats", { stats = stats }, 200, sessions[id]) end
+		if i < BROKERS then broker:post("stats", { stats = stats }) end
 	end
 	for i = 1, TOPICS - 2 do leader:post("/v1/topics", { name = ("events-%02d"):format(i), partitions = 3 }, 201) end
 	leader:post("/v1/topics", { name = "logs", partitions = 60, labels = { note = MARKUP } }, 201)
 	leader:post("/v1/topics", { name = "shop.orders", partitions = 12, replicas = 3 }, 201)
 	harness.eventually(20000, "a heartbeat in the log", function()
 		local since = leader:status().applied_index
-		leader:post("/v1/cluster/members/broker-1/heartbeat", "{}", 200, sessions["broker-1"])
+		fleet.brokers["broker-1"]:post("heartbeat")
 		return leader:get("/v1/log?since=" .. since, 200).body:find("broker heartbeat")
 	end)
-	return sessions
+	return fleet.brokers
 end
 
 -- ---- the steps, which share one cluster and one browser ----
@@ -176,23 +176,23 @@ local function check_diff(page)
 	})]]))
 end
 
-local function degrade(page, leader, sessions)
+local function degrade(page, leader, brokers)
 	local row = leader:get("/v1/assignments?owner=broker-1&prefix=logs", 200).json.assignments[1]
 	local path = "/v1/topics/logs/partitions/" .. row.partition .. "/move"
 	row = leader:post(path, { target = "broker-2" }, 202).json
 	leader:post(path .. "/progress", { topic_id = row.topic_id, move_id = row.move_id, phase = "copying",
-		copied_bytes = GIB, total_bytes = 4 * GIB }, 200, sessions["broker-2"])
+		copied_bytes = GIB, total_bytes = 4 * GIB }, 200, brokers["broker-2"].headers)
 	row = leader:get("/v1/assignments?owner=broker-1&prefix=shop", 200).json.assignments[1]
 	leader:post("/v1/topics/shop.orders/partitions/" .. row.partition .. "/replicas",
 		{ topic_id = row.topic_id, add = "broker-4" }, 200)
 	leader:post("/v1/replicas/fetch", { reports = { { topic = row.topic, topic_id = row.topic_id,
 		partition = row.partition, replica = "broker-4", leader_epoch = row.leader_epoch, leo = 60000, leader_leo = 90000,
-		high_watermark = 90000 } } }, 200, sessions["broker-1"])
+		high_watermark = 90000 } } }, 200, brokers["broker-1"].headers)
 	page:go("moves", "copying, 25% of 4.0 GiB")
 	page:sees("66% of 90,000 records")
 	page:inspect("moves")
 
-	leader:post("/v1/cluster/members/broker-6/leave", { mode = "restart" }, 200, sessions["broker-6"])
+	brokers["broker-6"]:stop()
 	-- Health is polled across views, so it can still show an earlier step. Only the new response names broker-6.
 	page:go("", "1 member is down: broker-6")
 	page:sees("Under-replicated 3")
@@ -208,8 +208,8 @@ local function degrade(page, leader, sessions)
 end
 
 local function show_unready_worker(page, leader)
-	local fleet = require "cluster.fake_workers"(leader)
-	local worker = fleet:add{ "missing" }
+	local fleet = leader.cluster.fleet
+	local worker = fleet:add_worker { "missing" }
 	page:go("members/" .. worker.id, "none of its topics exists")
 	page:sees("not ready")
 	page:go("members/broker-2", "broker-2")
@@ -277,12 +277,12 @@ local function operate_moves(page, leader)
 	page:act("Resume the liveness policy", "is running")
 end
 
-local function read_log(page, leader, sessions)
+local function read_log(page, leader, brokers)
 	local a = leader:get("/v1/assignments?owner=broker-3", 200).json.assignments[1]
 	local starting = { topic = a.topic, topic_id = a.topic_id, partition = a.partition, state = "starting" }
 	for i = 1, 2 * TOPICS do
 		leader:post("/v1/cluster/members/broker-3/faults", { sequence = i, replicas = i % 2 == 1 and { starting } or nil },
-			200, sessions["broker-3"])
+			200, brokers["broker-3"].headers)
 	end
 	for _, node in ipairs(leader.cluster.nodes) do node:post("/v1/barrier", "{}", 200) end
 	page:go("log", "admin broker-2 cordon broker-2")
@@ -295,13 +295,13 @@ local function read_log(page, leader, sessions)
 	page:sees("rebalance policy push: rebalance")
 end
 
-local function lack_replicas(page, leader, sessions)
+local function lack_replicas(page, leader, brokers)
 	for i, state in ipairs { "under replicated", "below min in sync" } do
 		local name = "short" .. i
 		leader:post("/v1/topics", { name = name, partitions = 1, replicas = 2, min_in_sync = i }, 201)
 		local a = leader:get("/v1/topics/" .. name .. "/partitions/0", 200).json
 		leader:post("/v1/topics/" .. name .. "/partitions/0/resign",
-			{ topic_id = a.topic_id, leader_epoch = a.leader_epoch }, 200, sessions[a.replicas[2].id])
+			{ topic_id = a.topic_id, leader_epoch = a.leader_epoch }, 200, brokers[a.replicas[2].id].headers)
 		page:go("topics/" .. name, name .. "/0 " .. state)
 		page:go("partitions?show=under_replicated", "Explain")
 		page:sees(name .. "/0 " .. state)
@@ -373,7 +373,7 @@ describe("the dashboard", function()
 			page:go("topics", "No topics yet")
 
 			leader:post("/v1/control/rebalance/pause", { reason = "disk replacement" }, 200)
-			local sessions = populate(leader)
+			local brokers = populate(leader)
 			b:open("http://" .. address)
 			page:sees("Members 15 Topics 52 Partitions 222 Offline 0")
 			page:sees("Cluster is healthy")
@@ -388,11 +388,11 @@ describe("the dashboard", function()
 			change_policy(page, leader)
 			preview_placement(page, c)
 			check_diff(page)
-			lack_replicas(page, leader, sessions)
-			degrade(page, leader, sessions)
+			lack_replicas(page, leader, brokers)
+			degrade(page, leader, brokers)
 			operate_moves(page, leader)
 			operate_members(page, leader)
-			read_log(page, leader, sessions)
+			read_log(page, leader, brokers)
 			show_unready_worker(page, leader)
 			browse_with_few_grants(page, leader)
 			lose_quorum(page, follower, "http://" .. address)

@@ -1,7 +1,7 @@
 -- The dashboard's map in Chromium: a small, a failing and a large cluster. SHOTS=DIRECTORY saves screenshots.
 
+local Fleet = require "cluster.fleet"
 local browser = require "cluster.browser"
-local fake_workers = require "cluster.fake_workers"
 local harness = require "cluster.harness"
 local Page = require "cluster.dashboard_page"
 
@@ -10,31 +10,23 @@ local RACKS = { "a", "b", "c" }
 local FLAGS = { "--own-partitions", "off", "--dead-after-s", "3600", "--election-ms", "1000" }
 
 -- Returns a function that sends a request in a broker's name.
-local function add_brokers(leader, count)
-	leader:patch("/v1/settings", { failover_after_s = 3600, max_partitions = 1000 }, 200)
-	leader:post("/v1/control/rebalance/pause", { reason = "keep the layout" }, 200)
-	local sessions = {}
-	for i = 1, count do
-		local id = "b" .. i
-		local member = { id = id, addr = "127.0.0.1:" .. 9000 + i, tags = { rack = RACKS[(i - 1) % #RACKS + 1] } }
-		sessions[id] = { ["X-Veena-Session"] = id .. ":" .. leader:post("/v1/cluster/members", member, 201).json.session }
-	end
-	return function(id, action, body)
-		local path = action:find("^/") and action or "/v1/cluster/members/" .. id .. "/" .. action
-		return leader:post(path, body, 200, sessions[id])
-	end
+local function add_brokers(c, count)
+	return Fleet.build(c, { timeouts = false, settings = { max_partitions = 1000 }, paused = { "rebalance" },
+		brokers = count, broker = function(i)
+			return { addr = "127.0.0.1:" .. 9000 + i, tags = { rack = RACKS[(i - 1) % #RACKS + 1] } }
+		end }).brokers
 end
 
-local function report_sizes(leader, as_broker, gib_by_topic)
+local function report_sizes(leader, brokers, gib_by_topic)
 	local totals = {}
 	for _, a in ipairs(leader:get("/v1/assignments", 200).json.assignments) do
 		local bytes = (gib_by_topic[a.topic] + a.partition) * GIB
-		as_broker(a.owner_id, "stats", {
+		brokers[a.owner_id]:post("stats", {
 			partitions = { { topic = a.topic, topic_id = a.topic_id, partition = a.partition, stats = { bytes = bytes } } },
 		})
 		for _, replica in ipairs(a.replicas) do totals[replica.id] = (totals[replica.id] or 0) + bytes end
 	end
-	for id, bytes in pairs(totals) do as_broker(id, "stats", { stats = { bytes = bytes, capacity = 1000 * GIB } }) end
+	for id, bytes in pairs(totals) do brokers[id]:post("stats", { stats = { bytes = bytes, capacity = 1000 * GIB } }) end
 end
 
 local function open_map(b, node)
@@ -61,16 +53,16 @@ describe("the map", function()
 			page:sees("2 partitions without a member. Explain early/0")
 			leader:delete("/v1/topics/early", 204)
 
-			local as_broker = add_brokers(leader, 9)
+			local brokers = add_brokers(c, 9)
 			for _, topic in ipairs { { "orders", 9 }, { "clicks", 6 }, { "users", 6 }, { "mail", 3 } } do
 				leader:post("/v1/topics", { name = topic[1], partitions = topic[2], replicas = 3 }, 201)
 			end
-			report_sizes(leader, as_broker, { orders = 26, clicks = 45, users = 25, mail = 25 })
-			local fleet = fake_workers(leader)
-			for i, rack in ipairs(RACKS) do fleet:add({ "jobs" }, { rack = rack }, { name = "w" .. i }) end
+			report_sizes(leader, brokers, { orders = 26, clicks = 45, users = 25, mail = 25 })
+			local fleet = c.fleet
+			for i, rack in ipairs(RACKS) do fleet:add_worker({ "jobs" }, { rack = rack }, { name = "w" .. i }) end
 			leader:post("/v1/topics", { name = "jobs", partitions = 12, stateless = true }, 201)
-			fleet:settle(12)
-			fleet:run("all are ready", function()
+			fleet:wait("even", 12)
+			fleet:wait("all are ready", function()
 				return fleet.workers[1].ready and fleet.workers[2].ready and fleet.workers[3].ready
 			end)
 			shows(page, 24 * 3 + 12, ".cell.in_sync")
@@ -84,7 +76,7 @@ describe("the map", function()
 			local moved = leader:get("/v1/assignments?owner=b1&prefix=orders", 200).json.assignments[1]
 			leader:post("/v1/topics/orders/partitions/" .. moved.partition .. "/replicas",
 				{ topic_id = moved.topic_id, add = "b4", remove = "b1" }, 200)
-			as_broker("b5", "leave", { mode = "restart" })
+			brokers.b5:stop()
 			page:sees("b5 down", "[data-member=b5]")
 			shows(page, leader:get("/v1/cluster/members/b5", 200).json.replicas, ".cell.down")
 			page:sees("×", "[data-member=b5] .cell")
@@ -109,16 +101,16 @@ describe("the map", function()
 	harness.case("names replicas of any size, and shows nothing stale as live", { nodes = 1, auth = "pw", flags = FLAGS },
 		function(c)
 			local leader = c:leader()
-			local as_broker = add_brokers(leader, 3)
+			local brokers = add_brokers(c, 3)
 			for name, partitions in pairs { huge = 1, orders = 6, mail = 5 } do
 				leader:post("/v1/topics", { name = name, partitions = partitions, replicas = 3 }, 201)
 			end
-			report_sizes(leader, as_broker, { huge = 5000, orders = 0, mail = 0 })
+			report_sizes(leader, brokers, { huge = 5000, orders = 0, mail = 0 })
 			local a = leader:get("/v1/topics/huge/partitions/0", 200).json
-			as_broker(a.owner_id, "/v1/replicas/fetch", { reports = { { topic = "huge", topic_id = a.topic_id, partition = 0,
+			brokers[a.owner_id]:post("/v1/replicas/fetch", { reports = { { topic = "huge", topic_id = a.topic_id, partition = 0,
 				leader_epoch = a.leader_epoch, replica = a.replicas[2].id, leo = 16, leader_leo = 16, high_watermark = 16 } } })
 			assert.equal(16, leader:get("/v1/topics/huge/partitions/0", 200).json.replicas[2].leo)
-			as_broker(a.replicas[3].id, "leave", { mode = "restart" })
+			brokers[a.replicas[3].id]:stop()
 			browser.with(c, function(b)
 				local page = open_map(b, leader)
 				shows(page, 12, ".cell.down")
@@ -143,15 +135,15 @@ describe("the map", function()
 
 	harness.case("summarises a thousand brokers", { nodes = 1, auth = "pw", flags = FLAGS }, function(c)
 		local leader = c:leader()
-		local as_broker = add_brokers(leader, 1000)
+		local brokers = add_brokers(c, 1000)
 		for i = 1, os.getenv("SCALE") == "full" and 100 or 1 do
 			leader:post("/v1/topics", { name = "wide" .. i, partitions = 1000, replicas = 3 }, 201)
 		end
 		leader:post("/v1/topics", { name = "orders", partitions = 12, replicas = 3 }, 201)
 		for i = 1, 1000 do
-			as_broker("b" .. i, "stats", { stats = { bytes = (300 + i * i % 401) * GIB, capacity = 1000 * GIB } })
+			brokers["b" .. i]:post("stats", { stats = { bytes = (300 + i * i % 401) * GIB, capacity = 1000 * GIB } })
 		end
-		for i = 302, 320, 3 do as_broker("b" .. i, "leave", { mode = "restart" }) end
+		for i = 302, 320, 3 do brokers["b" .. i]:stop() end
 		local map = leader:get("/v1/map?topic=wide1", 200)
 		assert.same({ false, {} }, { map.json.complete, map.json.partitions })
 		assert(#map.body < 250 * 1000, "the size follows the members")

@@ -1,5 +1,6 @@
 -- Heartbeats are cheap to store, and overtake bulk work.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local http = require "cluster.http"
 
@@ -8,9 +9,8 @@ local OPTIONS = { nodes = 1, auth = "heartbeat-password", flags = { "--own-parti
 	"--snapshot-entries", "100", "--snapshot-interval-s", "1" } }
 
 local function register(c, id)
-	local session = c:leader():post(MEMBERS, { id = id, addr = "127.0.0.1:1", features = { "lease" } }, 201).json.session
-	local headers = harness.as(c.credentials)
-	headers["X-Veena-Session"] = id .. ":" .. session
+	local broker = Fleet.build(c):add_broker(id, { features = { "lease" }, heartbeats = false })
+	local headers = c:with_credentials(broker.headers)
 	return { id = id, headers = headers, conn = assert(http.connect(c:leader().http_port, 30)) }
 end
 

@@ -1,5 +1,6 @@
 -- Who is called dead: only members that the leader itself has not heard of for the whole time.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local http = harness.http
 
@@ -34,19 +35,15 @@ end
 -- Registers brokers. Returns one round of their heartbeats, through any node that answers, and the same for a while
 -- with a look at who is dead; `silent` says nothing.
 local function brokers(c)
-	local sessions = {}
-	for i = 1, BROKERS do
-		local id = ("b%02d"):format(i)
-		sessions[id] = c:leader():post("/v1/cluster/members", { id = id, addr = "10.0.0.1:1" }, 201).json.session
-	end
+	local fleet = Fleet.build(c)
+	for i = 1, BROKERS do fleet:add_broker(("b%02d"):format(i), { heartbeats = false }) end
 	-- All at once: on a slow machine one after another would take as long as they may be silent.
 	local function beat_through(node, silent)
 		local conn, sent = http.connect(node.http_port, 5), 0
-		for id, session in pairs(conn and sessions or {}) do
+		for id, broker in pairs(conn and fleet.brokers or {}) do
 			if id ~= silent then
 				sent = sent + 1
-				conn:send(http.format("POST", ("/v1/cluster/members/%s/heartbeat"):format(id), "{}",
-					{ ["X-Veena-Session"] = id .. ":" .. session }))
+				conn:send(http.format("POST", ("/v1/cluster/members/%s/heartbeat"):format(id), "{}", broker.headers))
 			end
 		end
 		local taken = 0

@@ -1,5 +1,6 @@
 -- Maintenance mode and cordoned leaders, with data nodes and authentication.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
@@ -29,9 +30,7 @@ end
 
 -- b1 to b3 hold every partition of t, and b4 could take replicas.
 local function begin(c)
-	local node = c.nodes[1]
-	for i = 1, 3 do datanodes.start(c, "b" .. i) end
-	eventually(30000, "the brokers register", function() return #get(c, "/v1/cluster/members").members == 4 end)
+	local node = Fleet.build(c, { datanodes = 3 }).node
 	for i = 1, 3 do node:patch("/v1/cluster/members/b" .. i, { labels = { rack = "r" .. i } }, 200) end
 	node:post("/v1/topics", { name = "t", partitions = 6, replicas = 3, min_in_sync = 2 }, 201)
 	return node, sign_in(c)
@@ -97,9 +96,7 @@ describe("maintenance", function()
 	end)
 
 	harness.case("goes to one of many callers, expires, and can be refused by a policy", CLUSTER, function(c)
-		local node = c.nodes[1]
-		node:patch("/v1/settings", { failover_after_s = 3600, dead_after_s = 3600 }, 200)
-		for i = 1, 3 do node:post("/v1/cluster/members", { id = "b" .. i, addr = "127.0.0.1:" .. i }, 201) end
+		local node = Fleet.build(c, { timeouts = false, brokers = 3 }).node
 		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
 		local sh = sign_in(c)
 		sh:ok("for b in b1 b2 b3; do veena members maintenance start $b & done; wait")

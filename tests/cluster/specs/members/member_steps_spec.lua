@@ -1,5 +1,6 @@
 -- The controller dies in the middle of a change to all partitions of a large broker, and its successor finishes it.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local http = require "cluster.http"
 
@@ -9,21 +10,15 @@ local PARTITIONS = harness.scaled(6000, 30000) -- One step updates 1,024.
 local OPTIONS = { nodes = 3, faults = true, auth = "steps-password",
 	flags = { "--own-partitions", "off", "--election-ms", "4000" } }
 
-local function registration(id)
-	return { id = id, addr = "127.0.0.1:1", features = { "lease" } }
-end
-
 -- Three brokers have a replica of each partition, and never time out. Returns the headers for the requests of b1.
 local function fill(c)
-	local node, session = c:leader(), nil
-	node:patch("/v1/settings", { failover_after_s = 600, dead_after_s = 3600, max_partitions = 1000 }, 200)
-	node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
-	for i = 3, 1, -1 do session = node:post(MEMBERS, registration("b" .. i), 201).json.session end
-	for i = 1, PARTITIONS // 1000 do node:post("/v1/topics", { name = "t" .. i, partitions = 1000, replicas = 3 }, 201) end
-	harness.eventually(20000, "all partitions are placed", function()
-		return node:get("/metrics", 200).body:find('veena_partitions{state="unplaced"} 0\n', 1, true)
-	end)
-	return c:with_credentials { ["X-Veena-Session"] = "b1:" .. session }
+	local fleet = Fleet.build(c, { timeouts = false, settings = { max_partitions = 1000 }, paused = { "rebalance" },
+		brokers = { "b3", "b2", "b1" }, broker = { features = { "lease" } } })
+	for i = 1, PARTITIONS // 1000 do
+		fleet.node:post("/v1/topics", { name = "t" .. i, partitions = 1000, replicas = 3 }, 201)
+	end
+	fleet:wait("placed")
+	return c:with_credentials(fleet.brokers.b1.headers)
 end
 
 -- The number of times that a pattern occurs in all assignments.

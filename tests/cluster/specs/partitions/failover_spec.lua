@@ -1,23 +1,12 @@
 -- A data node that leads very many partitions dies: all have new leaders by one entry of the log.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local streams = require "cluster.stream"
 
 local proc = harness.proc
 local BROKERS, EACH = harness.scaled(5, 10), harness.scaled(100, 1000)
 local PER_TOPIC = 100
-
-local function start_brokers(c)
-	local ports, pids = {}, {}
-	for i, node in ipairs(c.nodes) do ports[i] = tostring(node.http_port) end
-	for i = 1, BROKERS do
-		pids["b" .. i] = c:spawn { "lua5.4", "tests/cluster/programs/member.lua", "b" .. i, table.unpack(ports) }
-	end
-	harness.eventually(15000, BROKERS .. " brokers", function()
-		return #c:leader():get("/v1/cluster/members", 200).json.members == BROKERS + #c.nodes
-	end)
-	return pids
-end
 
 -- All partitions of a list, page after page, by "topic/partition".
 local function rows(node, query)
@@ -65,10 +54,10 @@ end
 
 -- Kills a member. Around the moment in which it ceases to lead, on each server: how often it synced its log since the
 -- sample before, and for how many entries at most. None, where the sync came before that sample and the rest after it.
-local function count_syncs(c, member, pid)
+local function count_syncs(c, member)
 	local before, counted = {}, {}
 	for _, node in ipairs(c.nodes) do before[node] = sample(node, member) end
-	proc.kill(pid, proc.SIGKILL)
+	c.fleet.brokers[member]:silence()
 	harness.eventually(30000, member .. " leads nothing on any server", function()
 		for _, node in ipairs(c.nodes) do
 			local now, was = sample(node, member), before[node]
@@ -87,10 +76,8 @@ describe("a data node that leads many partitions", function()
 	harness.case("is killed, and all have new leaders by one entry", {
 		flags = { "--own-partitions", "off", "--member-heartbeat-ms", "500", "--dead-after-s", "30" },
 	}, function(c)
-		local pids = start_brokers(c)
-		c:leader():patch("/v1/settings", { failover_after_s = 3 }, 200)
 		-- Whoever hands over leads no more and is out of sync until it fetches, which these never do.
-		c:leader():post("/v1/control/rebalance/pause", { reason = "copies stay in sync" }, 200)
+		local fleet = Fleet.build(c, { brokers = BROKERS, settings = { failover_after_s = 3 }, paused = { "rebalance" } })
 		for i = 1, BROKERS * EACH // PER_TOPIC do
 			c:leader():post("/v1/topics", { name = "t" .. i, partitions = PER_TOPIC, replicas = 3 }, 201)
 		end
@@ -99,7 +86,7 @@ describe("a data node that leads many partitions", function()
 		assert.are.equal(EACH, count(led))
 		local stream = assert(streams.open(c:follower(), "domains=assignments&member=b1"))
 		local killed = proc.now_ms()
-		proc.kill(pids.b1, proc.SIGKILL)
+		fleet.brokers.b1:silence()
 		local heard, index = await_events(stream, led, 60000)
 		local after_kill = proc.now_ms() - killed
 
@@ -124,7 +111,7 @@ describe("a data node that leads many partitions", function()
 			EACH, BROKERS * EACH, heard * 1000 - decided.time_ms, after_kill / 1000))
 
 		-- One sync on each server: another one dies, and no entry around that moment (some are heartbeats) costs more.
-		for node, n in pairs(count_syncs(c, "b2", pids.b2)) do
+		for node, n in pairs(count_syncs(c, "b2")) do
 			io.stdout:write(("# %s synced its log %d times for %d entries\n"):format(node.id, n.syncs, n.entries))
 			assert(n.syncs <= n.entries)
 		end

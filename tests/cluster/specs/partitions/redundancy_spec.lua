@@ -1,5 +1,6 @@
 -- Partitions that are offline or short of replicas: gauges, alarms, list filters and the drain guard.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local proc = harness.proc
 
@@ -12,15 +13,6 @@ local function veena(node, ...)
 	local pid = assert(proc.spawn { VEENA, "--url", "http://127.0.0.1:" .. node.http_port, "--yes", out = out, ... })
 	assert.equal(0, (proc.wait(pid, 60000)), harness.read(out))
 	return harness.read(out)
-end
-
-local function start_brokers(c, count)
-	local node, pids = c.nodes[1], {}
-	for i = 1, count do
-		pids[i] = c:spawn { "lua5.4", "tests/cluster/programs/member.lua", "b" .. i, tostring(node.http_port) }
-	end
-	harness.eventually(5000, "the brokers register", function() return node:status().members.alive == count + 1 end)
-	return pids
 end
 
 -- Uses small pages, so that the page tokens are tested too.
@@ -54,9 +46,9 @@ describe("redundancy", function()
 	harness.case("explains a silent broker that is not yet dead", options(), function(c)
 		local node = c.nodes[1]
 		node:patch("/v1/settings", { failover_after_s = 2 }, 200)
-		local session = node:post(MEMBERS, { id = "b1", addr = "127.0.0.1:9" }, 201).json.session
+		local broker = Fleet.build(c):add_broker("b1", { heartbeats = false })
 		node:post("/v1/topics", { name = "single" }, 201)
-		node:post(MEMBERS .. "/b1/heartbeat", "{}", 200, { ["X-Veena-Session"] = "b1:" .. session })
+		broker:post("heartbeat")
 		expect(node, 3, 0, 0)
 		assert.matches("b1, which is not heartbeating", veena(node, "why", "single/0"))
 		assert.matches("broker register: b1", veena(node, "log"))
@@ -65,13 +57,14 @@ describe("redundancy", function()
 	end)
 
 	harness.case("that a dead broker takes away is counted and listed", options(), function(c)
-		local node, pids = c.nodes[1], start_brokers(c, 3)
+		local fleet = Fleet.build(c, { brokers = 3 })
+		local node = fleet.node
 		node:post("/v1/topics", { name = "single", partitions = 9 }, 201)
 		node:post("/v1/topics", { name = "loose", partitions = 2, replicas = 3 }, 201)
 		node:post("/v1/topics", { name = "strict", partitions = 3, replicas = 3, min_in_sync = 3 }, 201)
 		expect(node, 0, 0, 0)
 		node:patch("/v1/settings", { failover_after_s = 2, dead_after_s = 3 }, 200)
-		proc.kill(pids[1], proc.SIGKILL)
+		fleet.brokers.b1:silence()
 		expect(node, 3, 5, 3)
 		assert.matches("than configured %(loose/0: b1 is down%)", node:get("/v1/health").body)
 		assert.matches("single", veena(node, "assignments", "--health", "offline"))
@@ -83,15 +76,12 @@ describe("redundancy", function()
 	end)
 
 	harness.case("blames no replica of a partition without a leader", options(), function(c)
-		local node = c.nodes[1]
-		local function register(id)
-			node:post(MEMBERS, { id = id, addr = "127.0.0.1:9", features = { "min_in_sync", "log_ends" } })
-		end
-		register("b1")
-		register("b2")
+		local fields = { features = { "min_in_sync", "log_ends" } }
+		local fleet = Fleet.build(c, { brokers = 2, broker = fields })
+		local node = fleet.node
 		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2 }, 201)
-		register("b2")
-		register("b1")
+		fleet:add_broker("b2", fields)
+		fleet:add_broker("b1", fields)
 		assert.equal("", node:get("/v1/topics/t/partitions/0", 200).json.owner_id)
 		assert.matches("than configured; see", node:get("/v1/health").body)
 	end)
@@ -101,7 +91,7 @@ describe("redundancy", function()
 		node:stop()
 		node:wipe()
 		node:start { "--max-entry-type", "88" }:wait_ready()
-		start_brokers(c, 2)
+		Fleet.build(c, { brokers = 2 })
 		node:post("/v1/topics", { name = "short", partitions = 3, replicas = 3 }, 201)
 		node:post("/v1/topics", { name = "whole", partitions = 3, replicas = 2 }, 201)
 		assert.equal(3, count_listed(node, "under_replicated"))
@@ -111,7 +101,7 @@ describe("redundancy", function()
 
 	harness.case("is not lowered by a drain, unless the operator allows it", options(), function(c)
 		local node = c.nodes[1]
-		start_brokers(c, 3)
+		Fleet.build(c, { brokers = 3 })
 		node:post("/v1/topics", { name = "orders", partitions = 3, replicas = 3 }, 201)
 		assert.matches("would wait.*below_replicas", veena(node, "decommission", "b3", "--dry-run"))
 		assert.not_matches("below_replicas", veena(node, "decommission", "b3", "--dry-run", "--allow-fewer-replicas"))
@@ -127,9 +117,8 @@ describe("redundancy", function()
 end)
 
 describe("a drain that only `allowed` blocks", function()
-	harness.case("reports the partition", { nodes = 1, alone = true, flags = { "--own-partitions", "off" } }, function(c)
-		local node = c.nodes[1]
-		for i = 1, 3 do node:post("/v1/cluster/members", { id = "b" .. i, addr = "127.0.0.1:" .. i }, 201) end
+	Fleet.case("reports the partition", { brokers = 3 }, function(fleet, c)
+		local node = fleet.node
 		node:put("/v1/policies/placement", { source = [[return { place = require("shipped.placement").place,
 			allowed = function(_, _, _, member) return member.id ~= "b3" end }]] }, 200)
 		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2 }, 201)

@@ -1,5 +1,6 @@
 -- Topics whose partitions have copies: a leader, an epoch, and who has everything that was acknowledged.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 
 local function row(node, partition)
@@ -152,7 +153,7 @@ describe("a topic with replicas", function()
 
 	harness.case("keeps a replica whose removal admission rejects", { nodes = 1 }, function(c)
 		local node, path = c:leader(), "/v1/topics/t/partitions/0"
-		node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201)
+		Fleet.build(c, { brokers = 1 })
 		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2 }, 201)
 		node:put("/v1/policies/admission", { source = "return { admit = function() return false, 'frozen' end }" }, 200)
 		local now = node:get(path, 200).json

@@ -1,18 +1,14 @@
 -- replace_dead_after_s rebuilds a replica that does not catch up, although its broker sends heartbeats.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 
 local OPTIONS = { nodes = 1, auth = "stalled-password", flags = { "--own-partitions", "off" } }
 
 describe("a replica that has left the in-sync set", function()
 	harness.case("is rebuilt only if it stalls under a working leader, outside maintenance", OPTIONS, function(c)
-		local node, sessions, leo = c:leader(), {}, 0
-		node:patch("/v1/settings", { failover_after_s = 600, dead_after_s = 3600 }, 200)
-		for i = 1, 3 do
-			local id = "b" .. i
-			local body = { id = id, addr = "127.0.0.1:1", features = { "protocol_3" } }
-			sessions[id] = id .. ":" .. node:post("/v1/cluster/members", body, 201).json.session
-		end
+		local fleet = Fleet.build(c, { timeouts = false, brokers = 3, broker = { features = { "protocol_3" } } })
+		local node, leo = fleet.node, 0
 		node:patch("/v1/policies/rebalance", { params = { replace_dead_after_s = 2 } }, 200)
 		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2, min_in_sync = 1 }, 201)
 		local function current() return node:get("/v1/topics/t/partitions/0", 200).json end
@@ -21,7 +17,7 @@ describe("a replica that has left the in-sync set", function()
 		local function report()
 			local r = { topic = "t", topic_id = a.topic_id, partition = 0, leader_epoch = a.leader_epoch,
 				replica = follower, leo = leo, leader_leo = 1000000, high_watermark = 1000000, in_sync = false }
-			node:post("/v1/replicas/fetch", { reports = { r } }, 200, { ["X-Veena-Session"] = sessions[a.owner_id] })
+			fleet.brokers[a.owner_id]:post("/v1/replicas/fetch", { reports = { r } })
 		end
 		-- A change of a member starts a rebalance pass.
 		local function plan()
@@ -39,8 +35,7 @@ describe("a replica that has left the in-sync set", function()
 		end
 
 		local function leader_faults(sequence, replicas)
-			node:post(("/v1/cluster/members/%s/faults"):format(a.owner_id), { sequence = sequence, replicas = replicas }, 200,
-				{ ["X-Veena-Session"] = sessions[a.owner_id] })
+			fleet.brokers[a.owner_id]:post("faults", { sequence = sequence, replicas = replicas })
 		end
 
 		stays(1)

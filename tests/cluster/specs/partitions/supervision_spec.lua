@@ -1,5 +1,6 @@
 -- Moves of replicas, drains and changes of replication, as an operator sees them on real data nodes.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
@@ -13,9 +14,8 @@ local function eventually(what, fn) return harness.eventually(40000, what, fn) e
 -- Returns a function that runs a command, which must print `text`.
 local function begin(c, count)
 	c.datanode_script = "tests/cluster/programs/failing_datanode.lua"
-	c.nodes[1]:patch("/v1/settings", { failover_after_s = 20, dead_after_s = 600, member_heartbeat_ms = 500 }, 200)
-	for i = 1, count do datanodes.start(c, "b" .. i) end
-	eventually("the brokers register", function() return #get(c, "/v1/cluster/members").members == count + 1 end)
+	Fleet.build(c, { settings = { failover_after_s = 20, dead_after_s = 600, member_heartbeat_ms = 500 },
+		datanodes = count })
 	local sh, veena = shell(c), table.concat(datanodes.command(c, "veena", "admin"), " ")
 	return function(line, text, code) return sh:exits(code or 0, line:gsub("veena", veena, 1), text) end
 end
@@ -36,26 +36,14 @@ local function reasons(c)
 	return codes
 end
 
-local function wait_in_sync(c, replicas)
-	eventually("all replicas are in sync", function()
-		for _, a in ipairs(partitions(c)) do
-			if #a.replicas ~= replicas or holders(a):find("?", 1, true) then return false end
-		end
-		return true
-	end)
-end
-
 describe("the move of a replica", function()
 	harness.case("is started, listed, aborted, redirected and pinned by hand", CLUSTER, function(c)
 		local run = begin(c, 2)
 		run("veena control pause rebalance test && echo done", "done")
 		run("veena topics create t -p 1 -r 2")
-		for _, id in ipairs { "b3", "b4" } do
-			datanodes.set_stuck(c, id, true)
-			datanodes.start(c, id)
-		end
-		eventually("two more register", function() return #get(c, "/v1/cluster/members").members == 5 end)
-		wait_in_sync(c, 2)
+		for _, id in ipairs { "b3", "b4" } do datanodes.set_stuck(c, id, true) end
+		c.fleet:add_datanodes { "b3", "b4" }
+		c.fleet:wait("in sync", "t", 2)
 		local leader = partitions(c)[1].owner_id
 		local follower = leader == "b1" and "b2" or "b1"
 
@@ -88,7 +76,7 @@ describe("the move of a replica", function()
 	harness.case("that stalls is aborted, and the drain goes to another broker", CLUSTER, function(c)
 		local run = begin(c, 3)
 		run("veena topics create t -p 3 -r 3 --min-in-sync 2")
-		wait_in_sync(c, 3)
+		c.fleet:wait("in sync", "t", 3)
 		run("veena decommission b1 --dry-run", "below_replicas")
 		run("veena --yes decommission b1", "b1 has 3 of 3 replicas left")
 		datanodes.set_stuck(c, "b4", true)
@@ -151,8 +139,7 @@ describe("a change of replication", function()
 		-- The crashed leader has not been replaced yet, and its last heartbeat is recent.
 		datanodes.kill(c, partitions(c)[1].owner_id)
 		-- A heartbeat that was on its way still counts, so wait until one that was sent later has been applied.
-		local session = c.nodes[1]:post("/v1/cluster/members", { id = "probe", addr = "127.0.0.1:1" }, 201).json.session
-		c.nodes[1]:post(MEMBERS .. "probe/heartbeat", "{}", 200, { ["X-Veena-Session"] = "probe:" .. session })
+		c.fleet:add_broker("probe"):post("heartbeat")
 		local r = c.nodes[1]:patch("/v1/topics/t", { replicas = 1, min_in_sync = 1 })
 		for _, a in ipairs(partitions(c)) do
 			assert(r.status == 409 and a.replicas or c.datanodes[a.owner_id], r.body)

@@ -1,6 +1,7 @@
 -- What an author of policies has beside the editor: specs and the checker far from the source tree, and a decision of a
 -- running cluster as a spec.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local page = require "docs.page"
 
@@ -175,7 +176,7 @@ describe("an author of policies", function()
 		local function veena(words)
 			return run(("--url http://127.0.0.1:%d %s"):format(node.http_port, words))
 		end
-		node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:9" }, 201)
+		Fleet.build(c, { brokers = 1 })
 		node:post("/v1/topics", { name = "orders", partitions = 6 }, 201)
 		local decision = node:get("/v1/decisions?kind=placement&topic=orders", 200).json.decisions[1]
 		local first = decision.id
@@ -220,8 +221,7 @@ describe("an author of policies", function()
 		code, out = veena("policy show placement --lib whom")
 		assert(code == 1 and out:find("policy_not_found", 1, true), out)
 		-- A failover chooses for one partition after the other, and each time counts whom it has chosen until then.
-		node:patch("/v1/settings", { failover_after_s = 3600 }, 200) -- nobody beats for them
-		for _, id in ipairs { "b2", "b3" } do node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:9" }, 201) end
+		Fleet.build(c, { timeouts = false, brokers = { "b2", "b3" } })
 		node:delete("/v1/policies/placement", 200)
 		node:post("/v1/topics", { name = "ledger", partitions = 12, replicas = 4 }, 201)
 		node:post("/v1/cluster/members/b2/decommission", {}, 204)

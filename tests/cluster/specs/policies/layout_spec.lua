@@ -1,5 +1,6 @@
 -- The layout on real servers, with authentication: fleet settings, `policy edit`, causes and broken rules.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
@@ -33,16 +34,13 @@ local function shell_of(c)
 	end
 end
 
--- Brokers without heartbeats. An id such as "a1" gives the zone a and the rack 1.
+-- An id such as "a1" gives the zone a and the rack 1. Returns all brokers by id.
 local function register(c, ids, features)
-	c:leader():patch("/v1/settings", { dead_after_s = 3600, failover_after_s = 3600 }, 200)
-	local sessions = {}
+	local fleet = Fleet.build(c, { timeouts = false })
 	for id in ids:gmatch("%S+") do
-		local member = { id = id, addr = "127.0.0.1:1", tags = { zone = id:sub(1, 1), rack = id:sub(2) },
-			features = features }
-		sessions[id] = { ["X-Veena-Session"] = id .. ":" .. c:leader():post("/v1/cluster/members", member, 201).json.session }
+		fleet:add_broker(id, { tags = { zone = id:sub(1, 1), rack = id:sub(2) }, features = features })
 	end
-	return sessions
+	return fleet.brokers
 end
 
 local function setting(c, name)
@@ -219,7 +217,7 @@ describe("the layout", function()
 
 	harness.case("is previewed once a new leader has the load reports", options(1, { alone = true }), function(c)
 		local sh, node = shell_of(c), c:leader()
-		local sessions = register(c, "a1 b2", { "load" })
+		local brokers = register(c, "a1 b2", { "load" })
 		sh("veena topics create t --partitions 4")
 		assert.matches("warning: a1 and 1 more have no load report", sh("veena simulate"))
 		assert.matches("no load report",
@@ -232,8 +230,8 @@ describe("the layout", function()
 		end
 		sh(": >out; veena policy edit layout --no-check >out 2>&1 &")
 		await("waiting up to 75 s for load reports")
-		for id, session in pairs(sessions) do
-			node:post(("/v1/cluster/members/%s/stats"):format(id), { stats = { bytes = 0, capacity = 1e12 } }, 200, session)
+		for _, broker in pairs(brokers) do
+			broker:post("stats", { stats = { bytes = 0, capacity = 1e12 } })
 		end
 		assert.matches("\nmoves%s+2\n", await("needs %-%-yes"))
 	end)
@@ -276,17 +274,16 @@ describe("the layout", function()
 
 	harness.case("keeps a higher replica count below the disk limit", options(1, { alone = true }), function(c)
 		local node = c:leader()
-		local sessions = register(c, "a1")
+		local brokers = register(c, "a1")
 		local topic = node:post("/v1/topics", { name = "t", partitions = 2, replicas = 1 }, 201).json
 		node:post("/v1/control/rebalance/pause", { reason = "until the reports are in" }, 200)
-		sessions.b2 = register(c, "b2").b2
+		register(c, "b2")
 		local partitions = {}
 		for p = 0, 1 do
 			partitions[p + 1] = { topic = "t", topic_id = topic.id, partition = p, stats = { bytes = 20e9 } }
 		end
-		for id, session in pairs(sessions) do
-			node:post(("/v1/cluster/members/%s/stats"):format(id),
-				{ stats = { bytes = 55e9, capacity = 100e9 }, partitions = partitions }, 200, session)
+		for _, broker in pairs(brokers) do
+			broker:post("stats", { stats = { bytes = 55e9, capacity = 100e9 }, partitions = partitions })
 		end
 		assert.same({ disks_full = 1 }, node:patch("/v1/topics/t", { replicas = 2 }, 200).json.affected_partitions)
 		assert.equal(1, #node:post("/v1/policies/rebalance/try", "{}", 200).json.intents)

@@ -1,5 +1,6 @@
 -- The example liveness policies on real data nodes. Each case first asks `veena simulate` what will happen.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local page = require "docs.page"
@@ -25,9 +26,8 @@ local function begin(c, example, labels, replicas)
 	local sh, veena = shell(c), table.concat(datanodes.command(c, "veena", "admin"), " ")
 	local function run(line, text) return sh:ok(line:gsub("veena", veena, 1), text) end
 	c.datanode_script = "tests/cluster/programs/failing_datanode.lua"
-	c.nodes[1]:patch("/v1/settings", { failover_after_s = 4, dead_after_s = 600, member_heartbeat_ms = 500 }, 200)
-	for i in ipairs(labels) do datanodes.start(c, "b" .. i) end
-	eventually("the brokers register", function() return #get(c, "/v1/cluster/members").members > #labels end)
+	Fleet.build(c, { settings = { failover_after_s = 4, dead_after_s = 600, member_heartbeat_ms = 500 },
+		datanodes = #labels })
 	for i, label in ipairs(labels) do run(("veena members label b%d %s"):format(i, label)) end
 	run(("veena topics create t -p %d -r %d --min-in-sync 1"):format(#labels, replicas))
 	assert(os.execute(("cp contrib/policies/%s/*.lua %s"):format(example, c.dir)))
@@ -182,8 +182,7 @@ end)
 describe("the liveness guide", function()
 	harness.case("works as written", { nodes = 1, alone = true, flags = CLUSTER.flags }, function(c)
 		local sh = shell(c)
-		for i = 1, 4 do datanodes.start(c, "b" .. i) end
-		eventually("the brokers register", function() return #get(c, "/v1/cluster/members").members == 5 end)
+		Fleet.build(c, { datanodes = 4 })
 		for _, step in ipairs(page.steps("docs/policies/liveness.md")) do
 			if step.command:find("^until") then datanodes.kill(c, "b2") end
 			sh:write("step", step.command .. "\n")

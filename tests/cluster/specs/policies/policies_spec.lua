@@ -1,5 +1,6 @@
 -- Policies that are pushed: what acts and where, what is refused, what stands in when one fails, brakes, admission.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local history = require "cluster.history"
 
@@ -214,16 +215,8 @@ describe("policies", function()
 		local w = why("orders", 0)
 		assert.same({ "unplaced", "no_receivers" }, { w.state, w.code })
 		assert.truthy(w.since and w.next)
-		local sessions = {}
-		local function register(id)
-			sessions[id] = node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:9" }, 201).json.session
-		end
-		local function beat(id)
-			node:post("/v1/cluster/members/" .. id .. "/heartbeat", {}, 200,
-				{ ["X-Veena-Session"] = id .. ":" .. sessions[id] })
-		end
-		register("b1")
-		harness.eventually(15000, "owners", function() beat("b1") return why("orders", 0).state == "placed" end)
+		local fleet = Fleet.build(c, { brokers = 1 })
+		fleet:wait("placed")
 		w = why("orders", 0)
 		assert.equal("placed", w.code)
 		local all = node:get("/v1/why/topics/orders", 200).json.partitions
@@ -247,7 +240,7 @@ describe("policies", function()
 		assert.equal("policy_not_found", node:get("/v1/decisions?kind=weather", 404).json.code)
 
 		node:post("/v1/control/rebalance/pause", { reason = "by hand" }, 200)
-		register("b2")
+		fleet:add_broker("b2")
 		node:post("/v1/topics/orders/partitions/0/move", { target = "b2" }, 202)
 		w = why("orders", 0)
 		assert.same({ "moving", "b2", "alive" }, { w.state, w.blocked_by.member, w.blocked_by.status })
@@ -255,8 +248,9 @@ describe("policies", function()
 		w = why("orders", 1)
 		assert.same({ "placed", "owner_draining", "b1" }, { w.state, w.code, w.blocked_by.member })
 		assert.matches("paused rebalance %(by hand%)", w.next)
+		fleet.brokers.b1:silence()
 		node:patch("/v1/settings", { dead_after_s = 2 }, 200) -- not before: nobody dies while we look
-		harness.eventually(20000, "a dead owner", function() beat("b2") return why("orders", 1).state == "owner_dead" end)
+		harness.eventually(20000, "a dead owner", function() return why("orders", 1).state == "owner_dead" end)
 		w = why("orders", 1)
 		assert.same({ "owner_dead", "b1", "dead" }, { w.code, w.blocked_by.member, w.blocked_by.status })
 		assert.equal("source_dead", why("orders", 0).code)
@@ -274,22 +268,20 @@ describe("policies", function()
 	harness.case("name the server whose broker may be missing", { nodes = 1, alone = true }, function(c)
 		local node = c.nodes[1]
 		local topic = node:post("/v1/topics", { name = "t", partitions = 3 }, 201).json
-		local session = node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:9" }, 201).json.session
+		local broker = Fleet.build(c):add_broker("b1")
 		local move = node:post("/v1/topics/t/partitions/0/move", { target = "b1", pin = true }, 202).json
 		local function blocker()
 			return node:get("/v1/why/topics/t/partitions/0", 200).json.partitions[1].blocked_by
 		end
 		assert.same({ member = "n1", status = "alive" }, blocker())
-		node:post("/v1/topics/t/partitions/0/move/progress", { topic_id = topic.id, move_id = move.move_id,
-			phase = "copying", copied_bytes = 1, total_bytes = 2 }, 200, { ["X-Veena-Session"] = "b1:" .. session })
+		broker:post("/v1/topics/t/partitions/0/move/progress", { topic_id = topic.id, move_id = move.move_id,
+			phase = "copying", copied_bytes = 1, total_bytes = 2 })
 		assert.same({ member = "b1", status = "alive" }, blocker())
 	end)
 
 	harness.case("are tried without effect", { nodes = 1, alone = true }, function(c)
 		local node = c.nodes[1]
-		for _, id in ipairs{ "b1", "b2" } do
-			node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:9" }, 201)
-		end
+		Fleet.build(c, { brokers = 2 })
 		node:post("/v1/topics", { name = "orders", partitions = 6 }, 201)
 		-- Not the digest, which each heartbeat of the node's own member changes.
 		local function state()
@@ -365,7 +357,7 @@ describe("policies", function()
 		harness.eventually(15000, "the end of the pause", function() return #node:status().paused == 0 end)
 		-- What is under way can be taken back with it.
 		pause("rebalance", { reason = "quiet" }, 200)
-		node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:9" }, 201)
+		Fleet.build(c, { brokers = 1 })
 		for p = 0, 1 do node:post(("/v1/topics/late/partitions/%d/move"):format(p), { target = "b1" }, 202) end
 		local stopped = pause("rebalance", { reason = "no more", abort_moves = true }, 200)
 		assert.same({ 2, false }, { stopped.aborted, stopped.more })

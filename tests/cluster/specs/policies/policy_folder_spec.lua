@@ -1,5 +1,6 @@
 -- A folder of policies is read, compared, pushed and undone as one piece of code.
 
+local Fleet = require "cluster.fleet"
 local folder = require "cluster.policy_folder"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
@@ -212,10 +213,10 @@ describe("the review of a scripted push", function()
 	harness.case("finds the few brokers that a rule is about, and counts the others #extended",
 		folder.options(), function(c)
 		local node, sh = c:leader(), folder.write(c)
-		node:patch("/v1/settings", { dead_after_s = 120, failover_after_s = 120 }, 200) -- They send no heartbeats.
+		local fleet = Fleet.build(c, { timeouts = false })
 		for i = 1, 24 do
-			node:post("/v1/cluster/members", { id = ("b%02d"):format(i), addr = "127.0.0.1:1",
-				tags = { host = "h" .. i, rack = "r" .. i % 12, spot = i > 21 and "yes" or nil } }, 201)
+			fleet:add_broker(("b%02d"):format(i),
+				{ tags = { host = "h" .. i, rack = "r" .. i % 12, spot = i > 21 and "yes" or nil } })
 		end
 		local source = liveness 'name = "spot", applies = function(_, m) return m.tags.spot end, overrides = error'
 		local trial = node:post("/v1/policies/liveness/try", { source = source, simulate = { add = 0 } }, 200).json

@@ -1,8 +1,8 @@
 -- The review that all policy commands share, an error in a hook on a real server, and the stored choice of the engine.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
-local setup = require "cluster.stateless_setup"
 local shell = require "cluster.shell"
 
 local function options(starts)
@@ -14,17 +14,15 @@ local function layout(fields)
 end
 
 -- The brokers send no heartbeats, and so complete no move.
-local function add_brokers(node)
-	node:patch("/v1/settings", { dead_after_s = 3600, failover_after_s = 3600 }, 200)
-	for i, disk in ipairs { "hdd", "ssd", "ssd" } do
-		node:post("/v1/cluster/members", { id = "b" .. i, addr = "127.0.0.1:1", tags = { disk = disk } }, 201)
-	end
+local function add_brokers(c)
+	local disks = { "hdd", "ssd", "ssd" }
+	Fleet.build(c, { timeouts = false, brokers = 3, broker = function(i) return { tags = { disk = disks[i] } } end })
 end
 
 describe("a trial", function()
-	harness.case("says when the cluster would not call the policy", options(), function(c)
-		local node, _, sh = setup(c, 4)
-		add_brokers(node)
+	Fleet.case("says when the cluster would not call the policy", Fleet.jobs(4, options()), function(fleet, c)
+		local sh = fleet.sh
+		add_brokers(c)
 		sh:write("liveness.lua", '--!veena 2\nreturn { review = function() return { demote = { for_s = 60 } } end }')
 		sh:exits(0, "veena policy try liveness liveness.lua --member b2",
 			"would not call the liveness policy, because b2 is not a suspect")
@@ -34,12 +32,11 @@ describe("a trial", function()
 end)
 
 describe("a change of the layout", function()
-	harness.case("has the same review in every command #extended", options(), function(c)
-		local node, workers, sh = setup(c, 4)
-		add_brokers(node)
-		local worker = workers:add { "jobs" }
-		workers:settle(4)
-		function sh.while_waiting() worker:beat() end -- A review can outlast the lease.
+	Fleet.case("has the same review in every command #extended", Fleet.jobs(4, options()), function(fleet, c)
+		local node, sh = fleet.node, fleet.sh
+		add_brokers(c)
+		fleet:add_worker { "jobs" }
+		fleet:wait("even", 4)
 		sh:ok("veena topics create t --partitions 6 && veena control pause rebalance test")
 		sh:write("ssd.lua", layout 'forbids = function(_, _, m) return m.tags.disk ~= "ssd" end')
 		local warning = "the rule mine cannot be met for 4 of the workers' shards, such as jobs/0"
@@ -75,12 +72,12 @@ describe("a change of the layout", function()
 		assert.matches("^%b{}%s*$", harness.read(c.dir .. "/reply.json"))
 	end)
 
-	harness.case("shows its effect on brokers although a hook fails for workers #extended", options(), function(c)
-		local node, workers, sh = setup(c, 4)
-		add_brokers(node)
-		local worker = workers:add { "jobs" }
-		workers:settle(4)
-		function sh.while_waiting() worker:beat() end -- A review can outlast the lease.
+	Fleet.case("shows its effect on brokers although a hook fails for workers #extended",
+		Fleet.jobs(4, options()), function(fleet, c)
+		local node, sh = fleet.node, fleet.sh
+		add_brokers(c)
+		fleet:add_worker { "jobs" }
+		fleet:wait("even", 4)
 		sh:ok("veena topics create t --partitions 6")
 		sh:write("ssd.lua", layout 'forbids = function(_, _, m) return m.tags.disk:lower() ~= "ssd" end')
 		for _, command in ipairs { "policy try layout", "simulate", "policy push --dry-run layout" } do
@@ -95,9 +92,10 @@ describe("a change of the layout", function()
 		assert.not_matches("engine%.", sh:exits(1, "veena policy push layout typo.lua", "layout.lua:2: in function"))
 	end)
 
-	harness.case("is reviewed if it comes from a parameter, or from a setting in a dump", options(), function(c)
-		local node, _, sh = setup(c, 1)
-		add_brokers(node)
+	Fleet.case("is reviewed if it comes from a parameter, or from a setting in a dump",
+		Fleet.jobs(1, options()), function(fleet, c)
+		local sh = fleet.sh
+		add_brokers(c)
 		sh:ok("veena topics create t --partitions 6 && veena control pause rebalance test")
 		sh:ok("veena policy set layout max_per_broker=1", "the rule max_per_broker cannot be met")
 		assert.not_matches("cannot be met", sh:ok("veena policy set layout max_per_broker="))
@@ -106,8 +104,9 @@ describe("a change of the layout", function()
 	end)
 
 	local function setup_restless(c)
-		local node, _, sh = setup(c, 1)
-		add_brokers(node)
+		local fleet = Fleet.build(c, Fleet.jobs(1))
+		local sh = fleet.sh
+		add_brokers(c)
 		sh:ok("veena topics create t --partitions 3")
 		sh:write("restless.lua", layout "forbids = function(_, _, m, from) return m == from end")
 		return sh
@@ -147,9 +146,9 @@ describe("a change of the layout", function()
 		assert.equal("held_back", push("#plan.brokers == 1").json.code)
 	end)
 
-	harness.case("succeeds in a script, and warns of its mistakes #extended", options(), function(c)
-		local node, _, sh = setup(c, 1)
-		add_brokers(node)
+	Fleet.case("succeeds in a script, and warns of its mistakes #extended", Fleet.jobs(1, options()), function(fleet, c)
+		local sh = fleet.sh
+		add_brokers(c)
 		sh:ok("veena topics create t --partitions 6")
 		sh:write("typo.lua", layout 'forbids = function(_, _, m) return m.disk ~= "ssd" end')
 		local out = sh:ok("veena policy push layout typo.lua", "layout is at version 1")
@@ -160,9 +159,10 @@ describe("a change of the layout", function()
 end)
 
 describe("a label that makes a hook fail", function()
-	harness.case("holds only its topic, and is named wherever an operator looks", options(), function(c)
-		local node, _, sh = setup(c, 1)
-		add_brokers(node)
+	Fleet.case("holds only its topic, and is named wherever an operator looks",
+		Fleet.jobs(1, options()), function(fleet, c)
+		local node, sh = fleet.node, fleet.sh
+		add_brokers(c)
 		sh:write("days.lua", layout "forbids = function(_, p) return tonumber(p.labels.days or 0) > 30 end")
 		sh:ok("veena topics create good --partitions 3 && veena topics create bad --partitions 3")
 		sh:ok("veena policy push --no-check layout days.lua && veena topics alter bad --labels days=week")
@@ -187,8 +187,9 @@ describe("a label that makes a hook fail", function()
 
 	for kind, cost in pairs { error = "tonumber(p.labels.n or 0) + 0", ["wrong result"] = "tonumber(p.labels.n or 0)" } do
 		harness.case("is logged once for all partitions: " .. kind, options(), function(c)
-			local node, _, sh = setup(c, 1)
-			add_brokers(node)
+			local fleet = Fleet.build(c, Fleet.jobs(1))
+			local node, sh = fleet.node, fleet.sh
+			add_brokers(c)
 			node:put("/v1/policies/layout", { source = layout(("cost = function(_, p) return %s end"):format(cost)) }, 200)
 			for i = 1, 3 do
 				sh:ok(("veena topics create t%d --partitions 3 --labels n=many"):format(i))
@@ -211,8 +212,8 @@ describe("the engine", function()
 		end
 	end
 
-	harness.case("is chosen by a push, and shown", options(), function(c)
-		local node, _, sh = setup(c, 1)
+	Fleet.case("is chosen by a push, and shown", Fleet.jobs(1, options()), function(fleet, c)
+		local node, sh = fleet.node, fleet.sh
 		node:put("/v1/policies/placement", { source = COMMENTED }, 200)
 		assert.equal("current", engine(node))
 		node:put("/v1/policies/placement", { source = 'require "lib.copies" return (require "shipped.placement")' }, 200)

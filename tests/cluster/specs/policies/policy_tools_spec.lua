@@ -1,5 +1,6 @@
 -- A policy author's path through the command: init, test, check, push, set, fixture. And a quota under load.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
@@ -30,14 +31,10 @@ local ONE = { nodes = 1, alone = true, flags = { "--dead-after-s", "3600" } }
 
 describe("policy tools", function()
 	harness.case("set rules that placement and failover obey, and simulate real brokers", ONE, function(c)
-		local node, sessions = c.nodes[1], {}
+		local fleet = Fleet.build(c, { timeouts = false, paused = { "rebalance" }, brokers = { "a1", "b1", "b2" },
+			broker = function(_, id) return { tags = { rack = id:sub(1, 1) } } end })
+		local node = fleet.node
 		local veena = command_of(node)
-		node:patch("/v1/settings", { failover_after_s = 3600 }, 200) -- The brokers send no heartbeats.
-		veena("control pause rebalance test")
-		for _, id in ipairs { "a1", "b1", "b2" } do
-			local member = { id = id, addr = "127.0.0.1:9", tags = { rack = id:sub(1, 1) } }
-			sessions[id] = { ["X-Veena-Session"] = id .. ":" .. node:post("/v1/cluster/members", member, 201).json.session }
-		end
 		assert.matches("no member has the tag rack=z", veena("policy set placement leader_site=z"))
 		veena([[policy set placement leader_site=b 'keep_apart=[ ["x", "y.*"] ]']])
 		local topic = node:post("/v1/topics", { name = "t", partitions = 6, replicas = 4 }, 201).json
@@ -46,7 +43,7 @@ describe("policy tools", function()
 
 		node:post("/v1/cluster/members/b1/stats", { stats = { bytes = 5e9, capacity = 1e12 }, partitions = {
 			{ topic = "t", topic_id = topic.id, partition = led("b1")[1].partition, stats = { bytes = 5e9 } } } },
-			200, sessions.b1)
+			200, fleet.brokers.b1.headers)
 		assert.matches("warning: metric: no partition reports a number named 'byte'",
 			veena("policy set rebalance metric=byte"))
 		veena("policy set rebalance metric=")
@@ -74,7 +71,7 @@ describe("policy tools", function()
 		assert.matches("no parameter 'kye'", veena("policy set placement kye=zone", 1))
 		veena("policy set placement key=deal site_tag=region")
 		veena("policy push --no-check layout " .. dir .. "/layout.lua")
-		node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:9" }, 201)
+		Fleet.build(c, { brokers = 1 })
 		veena("members label b1 region=eu")
 		assert.matches("new/0%s+to b1", veena(("policy try layout %s/layout.lua --topic new --labels region=eu"):format(dir)))
 		node:post("/v1/topics", { name = "t", labels = { region = "eu" } }, 201)

@@ -1,6 +1,7 @@
 -- Coming from Narad and going back: a file as Narad keeps it becomes a cluster that answers its records byte for byte,
 -- and the cluster's state becomes such a file again. What is killed on the way leaves nothing half done.
 
+local Fleet = require "cluster.fleet"
 local bolt = require "bolt"
 local harness = require "cluster.harness"
 local mime = require "mime"
@@ -166,7 +167,7 @@ describe("Narad's file", function()
 		nodes = 1, alone = true, auth = "pw", flags = { "--tag", "rack=a" },
 	}, function(c)
 		local node, out = c.nodes[1], c.dir .. "/back.db"
-		node:post("/v1/cluster/members", { id = "b1", addr = "h:1", tags = { rack = "b" } }, 201)
+		Fleet.build(c):add_broker("b1", { addr = "h:1", tags = { rack = "b" } })
 		node:post("/v1/topics", { name = "t", replicas = 2, labels = { team = "x" } }, 201)
 		node:post("/v1/users", { username = "eyes", password = "pw", grants = { { action = "observe" } } }, 201)
 		node:patch("/v1/settings", { max_moves = 3 }, 200)

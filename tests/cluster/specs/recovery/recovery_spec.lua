@@ -1,5 +1,6 @@
 -- Restore, rollback and a second cluster never make a broker destroy live data.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
@@ -351,10 +352,7 @@ describe("data nodes", function()
 	local function diverge_from_backup(c)
 		c:leader():patch("/v1/settings", { failover_after_s = 3 }, 200)
 		c:leader():post("/v1/control/rebalance/pause", { reason = "the test moves partitions" }, 200)
-		for _, id in ipairs(IDS) do datanodes.start(c, id) end
-		eventually(15000, "the brokers register", function()
-			return #datanodes.get(c, "/v1/cluster/members").members == #c.nodes + #IDS
-		end)
+		Fleet.build(c, { datanodes = IDS })
 		local leader, moved = create(c, "failed", 3).owner_id, create(c, "moved", 1)
 		create(c, "same", 1)
 		wait_for_writes(c, "failed")
@@ -426,10 +424,7 @@ describe("data nodes", function()
 			grants = { { action = "member", patterns = { "b*" } } } }, 201)
 		datanodes.rotate_token(c, "broker")
 		c.datanode_user, c.datanode_keep_s = "broker", 600
-		for _, id in ipairs { ... } do datanodes.start(c, id) end
-		for _, id in ipairs { ... } do
-			eventually(15000, id .. " registers", function() return node:get("/v1/cluster/members/" .. id).status == 200 end)
-		end
+		Fleet.build(c, { datanodes = { ... } })
 		return node
 	end
 
@@ -514,8 +509,7 @@ describe("data nodes", function()
 		local a = create(c, "t", 1)
 		wait_for_writes(c, "t")
 		veena(c, 0, "backup", c.dir .. "/backup")
-		datanodes.start(c, "b2")
-		eventually(15000, "b2 registers", function() return node:get("/v1/cluster/members/b2").status == 200 end)
+		c.fleet:add_datanodes { "b2" }
 		move(c, "t", "b2")
 		datanodes.kill(c, "b2")
 		local newer = lines(c, "b2", a)
@@ -557,8 +551,7 @@ describe("data nodes", function()
 		local node = start_fleet(c, "b1")
 		local a = create(c, "t", 1)
 		wait_for_writes(c, "t") -- A release does not resume on an empty log.
-		datanodes.start(c, "b2")
-		eventually(15000, "b2 registers", function() return node:get("/v1/cluster/members/b2").status == 200 end)
+		c.fleet:add_datanodes { "b2" }
 		veena(c, 0, "backup", c.dir .. "/backup")
 		move(c, "t", "b2")
 		datanodes.kill(c, "b2")

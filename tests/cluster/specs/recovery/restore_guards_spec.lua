@@ -1,6 +1,7 @@
 -- What a restore promises while a broker is missing, what it holds still, and what it says that it has guessed.
 -- The brokers only make HTTP requests, so each case decides what they report.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 
@@ -14,14 +15,11 @@ local Site = {}
 Site.__index = Site
 
 function Site:register(id)
-	local response = self.node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:1", tags = TAGS[id] }, 201)
-	self.sessions[id] = { ["X-Veena-Session"] = id .. ":" .. response.json.session }
+	return self.fleet:add_broker(id, { tags = TAGS[id], heartbeats = false })
 end
 
 function Site:report(id, logs)
-	self:register(id)
-	self.node:post(("/v1/cluster/members/%s/inventory"):format(id), { partitions = logs[1] and logs, complete = true },
-		200, self.sessions[id])
+	self:register(id):post("inventory", { partitions = logs[1] and logs, complete = true })
 end
 
 function Site:row(topic, partition)
@@ -51,7 +49,7 @@ function Site:wait_decision(text)
 end
 
 local function begin(c, ...)
-	local site = setmetatable({ node = c.nodes[1], sh = shell(c), sessions = {} }, Site)
+	local site = setmetatable({ node = c.nodes[1], sh = shell(c), fleet = Fleet.build(c) }, Site)
 	for _, id in ipairs { ... } do site:register(id) end
 	return site
 end
@@ -317,7 +315,7 @@ describe("veena topics undelete", function()
 	-- Runs the command while b1 reports these logs whenever it is asked to.
 	local function undelete(site, arguments, logs)
 		local wait, out = site.sh:start("veena topics undelete " .. arguments .. "; echo exit=$?")
-		local path, session = "/v1/cluster/members/b1/", site.sessions.b1
+		local path, session = "/v1/cluster/members/b1/", site.fleet.brokers.b1.headers
 		eventually("the command ends", function()
 			local heartbeat = site.node:post(path .. "heartbeat", {}, 200, session).json
 			if heartbeat.recovery and heartbeat.recovery.inventory_wanted then

@@ -1,6 +1,7 @@
 -- A Redis agent among peers that have no route or no name, and among more clients than it has descriptors.
 -- The test runs itself again in a network namespace that has only loopback.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local redis = require "cluster.redis"
@@ -10,10 +11,9 @@ local INSIDE = "unshare --map-root-user --net sh -c 'ip link set lo up && exec \
 
 local function survives(c)
 	local node = c.nodes[1]
-	node:patch("/v1/settings", { failover_after_s = 300, dead_after_s = 600 }, 200)
-	for id, addr in pairs { unrouted = "10.9.0.3:26379", unnamed = "peer.invalid:26379" } do
-		node:post("/v1/cluster/members", { id = id, addr = addr, tags = { driver = "redis" } }, 201)
-	end
+	local addresses = { unrouted = "10.9.0.3:26379", unnamed = "peer.invalid:26379" }
+	Fleet.build(c, { timeouts = false, brokers = { "unrouted", "unnamed" },
+		broker = function(_, id) return { addr = addresses[id], tags = { driver = "redis" } } end })
 	redis.begin(c, 2, function(agent) agent.under = { "prlimit", "--nofile=64:128" } end)
 	node:post("/v1/topics", { name = "far", partitions = 4, replicas = 4 }, 201)
 	redis.wait_logged(c, "r1", "ENETUNREACH")

@@ -1,5 +1,6 @@
 -- Running Redis shards: configuration, credentials, TLS, discovery, and moving data in and out.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local redis = require "cluster.redis"
@@ -346,8 +347,7 @@ exec redis-server "$@"
 			return release.run("%s %s", table.concat(datanodes.command(c, VEENA, "admin", "--yes"), " "), words)
 		end
 		veena("settings set pool_tag=driver")
-		datanodes.start(c, "b1")
-		eventually(30000, "b1 registers", function() return datanodes.get(c, "/v1/cluster/members/b1") end)
+		Fleet.build(c, { datanodes = 1 })
 		redis.begin(c, 2, function(agent) agent.flags = { "--keep-s", "600" } end)
 		veena("topics create kv --partitions 1 --replicas 2 --labels driver=redis")
 		confirm(c, { "SET", "k", "kept" })

@@ -1,5 +1,6 @@
 -- Redis shards on a day when nothing fails: limits, settings, restarts and restores. REDIS_SERVER selects the program.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local redis = require "cluster.redis"
@@ -137,8 +138,7 @@ describe("a Redis shard", function()
 
 	redis.case("shows a topic that is also placed on another kind of broker", function(c)
 		begin(c, { replicas = 1 }, "")
-		datanodes.start(c, "b1")
-		eventually(30000, "b1 registers", function() return datanodes.get(c, "/v1/cluster/members/b1") end)
+		Fleet.build(c, { datanodes = 1 })
 		datanodes.post(c, "/v1/topics", { name = "mixed", partitions = 1, replicas = 2 }, 201)
 		eventually(40000, "the notice", function()
 			local body = c.nodes[1]:get("/v1/health").body

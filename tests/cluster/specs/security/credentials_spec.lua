@@ -1,5 +1,6 @@
 -- Bearer tokens, the admin password's recovery, and password and secret files as Windows saves them.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
@@ -89,8 +90,7 @@ describe("tokens", function()
 			grants = { { action = "member", patterns = { "b*" } } } }, 201)
 		c.datanode_user = "b"
 		datanodes.rotate_token(c, "b")
-		datanodes.start(c, "b1")
-		eventually(10000, "b1 registers", function() return node:get("/v1/cluster/members/b1", 200) end)
+		Fleet.build(c, { datanodes = 1 })
 		for _, name in ipairs { "before", "after" } do
 			if name == "after" then datanodes.rotate_token(c, "b") end
 			node:post("/v1/topics", { name = name }, 201)

@@ -1,5 +1,6 @@
 -- What clients and brokers may do with less than the admin grant.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local stream = require "cluster.stream"
 
@@ -11,15 +12,15 @@ local function user(node, name, action, pattern)
 	return harness.as(name .. ":secret-password")
 end
 
-local function register(node, id, addr)
-	return id .. ":" .. node:post("/v1/cluster/members", { id = id, addr = addr or "127.0.0.1:1" }, 201).json.session
+local function register(c, id, addr)
+	return Fleet.build(c):add_broker(id, { addr = addr }).session
 end
 
 describe("a topic's routes", function()
 	harness.case("can be read and watched with a grant on the topic, and only with it", OPTIONS, function(c)
 		local node = c.nodes[1]
 		local ann = user(node, "ann", "consume", "t")
-		register(node, "b1")
+		register(c, "b1")
 		node:post("/v1/topics", { name = "t" }, 201)
 		node:post("/v1/topics", { name = "t2" }, 201)
 		local routes = node:get("/v1/topics/t/routes", 200, ann).json
@@ -36,11 +37,11 @@ describe("a topic's routes", function()
 		end
 		assert.same(routes, next_event().record)
 		node:delete("/v1/topics/t2", 204)
-		register(node, "b1", "127.0.0.1:2")
+		register(c, "b1", "127.0.0.1:2")
 		assert.equal("127.0.0.1:2", next_event().record.routes[1].addr)
 		node:delete("/v1/topics/t", 204)
 		assert.equal("delete", next_event().op)
-		register(node, "b2")
+		register(c, "b2")
 		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2 }, 201)
 		assert.equal(1, next_event().record.routes[1].epoch)
 		node:put("/v1/users/ann/grants", { grants = { { action = "consume", patterns = { "other" } } } }, 200)
@@ -50,8 +51,8 @@ describe("a topic's routes", function()
 	harness.case("arrive as patches that add up to the table, if the client asks for that", OPTIONS, function(c)
 		local node = c.nodes[1]
 		local ann = user(node, "ann", "consume", "t")
-		register(node, "b1")
-		register(node, "b2")
+		register(c, "b1")
+		register(c, "b2")
 		node:post("/v1/topics", { name = "t", partitions = 4 }, 201)
 		local watch = assert(stream.open(node, "changes=true", "/v1/topics/t/routes/watch", ann))
 		local known, ops, patched = nil, {}, {}
@@ -69,7 +70,7 @@ describe("a topic's routes", function()
 			end)
 		end
 		catch_up()
-		register(node, "b1", "127.0.0.1:2")
+		register(c, "b1", "127.0.0.1:2")
 		catch_up()
 		assert.same({ 1, { b1 = true } }, { ops.put, patched })
 		node:patch("/v1/topics/t", { partitions = 6 }, 200)
@@ -90,9 +91,9 @@ describe("a move", function()
 		local node, path = c.nodes[1], "/v1/cluster/moves/t/0/abort"
 		local source, target = user(node, "one", "member", "b1"), user(node, "two", "member", "b2")
 		node:post(path, "{}", 403, source)
-		source["X-Veena-Session"] = register(node, "b1")
+		source["X-Veena-Session"] = register(c, "b1")
 		local topic = node:post("/v1/topics", { name = "t", partitions = 1, replicas = 1 }, 201).json
-		target["X-Veena-Session"] = register(node, "b2")
+		target["X-Veena-Session"] = register(c, "b2")
 		node:post("/v1/topics/t/partitions/0/move", { topic_id = topic.id, target = "b2" }, 202)
 		node:post(path, "{}", 403, target)
 		node:post(path, "{}", 202, source)

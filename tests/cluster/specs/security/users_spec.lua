@@ -1,5 +1,6 @@
 -- Users on real processes: who may come in, what they may do, on every node alike, and what it costs the others.
 
+local Fleet = require "cluster.fleet"
 local bolt = require "bolt"
 local contract = require "cluster.contract"
 local harness = require "cluster.harness"
@@ -206,9 +207,9 @@ describe("passwords are hashed beside the work", function()
 		local conn = assert(http.connect(leader.http_port))
 		local headers = as(c.credentials)
 		headers["X-Veena-Client"] = "spec"
-		local broker = leader:post("/v1/cluster/members", { id = "b1", addr = "h:1" }, 201).json
+		local broker = Fleet.build(c):add_broker("b1", { heartbeats = false })
 		local beating = { Authorization = headers.Authorization, ["X-Veena-Client"] = "spec",
-			["X-Veena-Session"] = "b1:" .. broker.session }
+			["X-Veena-Session"] = broker.session }
 		local function took(...)
 			local began = proc.now_ms()
 			local r = assert(conn:request(...))

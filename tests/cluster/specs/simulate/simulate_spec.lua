@@ -1,5 +1,6 @@
 -- Load reports, history and `veena simulate` against real servers, with authentication.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 
@@ -22,17 +23,11 @@ end
 
 -- Registers brokers b1, b2, ... in three racks, and returns a function that sends a report.
 local function start_fleet(c, count, features)
-	local node, sessions = c:leader(), {}
-	node:patch("/v1/settings", { dead_after_s = 3600, failover_after_s = 3600 }, 200)
-	veena(c, 0, "control", "pause", "rebalance", "keep the layout")
-	for i = 1, count do
-		local r = node:post("/v1/cluster/members",
-			{ id = "b" .. i, addr = "127.0.0.1:1", tags = { rack = "r" .. i % 3 }, features = features }, 201)
-		sessions["b" .. i] = { ["X-Veena-Session"] = ("b%d:%s"):format(i, r.json.session) }
-	end
+	local brokers = Fleet.build(c, { timeouts = false, paused = { "rebalance" }, brokers = count,
+		broker = function(i) return { tags = { rack = "r" .. i % 3 }, features = features } end }).brokers
 	return function(id, body, want, as)
-		return c.nodes[#c.nodes]:post("/v1/cluster/members/" .. id .. "/stats", body, want, sessions[as or id]).json
-	end, sessions
+		return c.nodes[#c.nodes]:post("/v1/cluster/members/" .. id .. "/stats", body, want, brokers[as or id].headers).json
+	end, brokers
 end
 
 local function create(c, topic)
@@ -57,7 +52,7 @@ describe("load reports", function()
 	end)
 
 	harness.case("come from owners, and history outlives the leader", options(3), function(c)
-		local report, sessions = start_fleet(c, 3)
+		local report, brokers = start_fleet(c, 3)
 		local leader, follower = c:leader(), c:follower()
 		local function first(topic)
 			return follower:get("/v1/topics/" .. topic .. "/stats", 200).json.partitions[1]
@@ -79,12 +74,12 @@ describe("load reports", function()
 		local id = leader:post(path, { target = to }, 202).json.move_id
 		leader:post(path .. "/progress",
 			{ move_id = id, topic_id = s.topic_id, phase = "copying", copied_bytes = 3, total_bytes = 9 }, 200,
-			sessions[to])
+			brokers[to].headers)
 		assert.equal("3 7 0.5", follower:post("/v1/policies/rebalance/try", { source = [[return { plan = function(c)
 			return {}, c:moves()[1].progress.copied_bytes .. " " .. c:assignment("r", 0).stats.bytes .. " " ..
 				c:member("b1").stats.cpu end }]] }, 200).json.reason)
 		leader:post(path .. "/complete", { move_id = id, topic_id = s.topic_id, expected_owner = s.owner_id, target = to },
-			200, sessions[to])
+			200, brokers[to].headers)
 		assert.near(os.time(), first("s").moved_at, 60)
 		assert.equal(1, report(to, sized(s, 9), 200).accepted)
 		leader:delete("/v1/topics/s", 204)
@@ -101,7 +96,7 @@ describe("load reports", function()
 		local report, node = start_fleet(c, 2, { "load" }), c:leader()
 		local function plan() return node:post("/v1/policies/rebalance/try", "{}", 200).json end
 		create(c, { name = "s", partitions = 6 })
-		node:post("/v1/cluster/members", { id = "new", addr = "127.0.0.1:2" }, 201)
+		c.fleet:add_broker("new")
 		node:stop()
 		node:start()
 		c:leader()

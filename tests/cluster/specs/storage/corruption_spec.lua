@@ -1,5 +1,6 @@
 -- Damage on one server reaches neither the other servers nor a broker's data.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
 
@@ -30,7 +31,7 @@ end
 
 -- Returns the path that confirms whether b1 holds its partition.
 local function place_on_broker(node)
-	node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:9001" }, 201)
+	Fleet.build(node.cluster):add_broker("b1", { addr = "127.0.0.1:9001", heartbeats = false })
 	local id = node:post("/v1/topics", { name = "orders" }, 201).json.id
 	wait_verified(node)
 	return "/v1/confirm/topics/orders/partitions/0?member=b1&id=" .. id, id

@@ -1,5 +1,6 @@
 -- `veena dump` and `veena load`: validation before any change, policies and grants, and drift.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local proc = harness.proc
 
@@ -35,10 +36,9 @@ describe("load", function()
 		assert.matches("next +nothing", veena(c, 0, "recovery", "status"))
 		node:get(old, 503)
 
-		local session = node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201).json.session
+		local broker = Fleet.build(c):add_broker("b1")
 		local log = { topic = "t", topic_id = "0123456789abcdef", partition = 0, epoch = 1, leo = 7 }
-		node:post("/v1/cluster/members/b1/inventory", { partitions = { log }, complete = true }, 200,
-			{ ["X-Veena-Session"] = "b1:" .. session })
+		broker:post("inventory", { partitions = { log }, complete = true })
 		assert.matches("recovery_hold", veena(c, 1, "health"))
 		node:get(old, 503)
 	end)
@@ -63,7 +63,7 @@ describe("load", function()
 	harness.case("does not keep a drained member that cannot report", OPTIONS, function(c)
 		veena(c, 0, "load", write(c, "f", '{"kind":"topic","name":"t","partitions":3}'))
 		veena(c, 0, "control", "pause", "rebalance", "b1 stays empty")
-		c.nodes[1]:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201)
+		Fleet.build(c, { brokers = 1 })
 		veena(c, 0, "--yes", "decommission", "b1", "--wait")
 	end)
 

@@ -1,5 +1,6 @@
 -- Topics that are created before the first broker, on a server that stores no records itself.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 
@@ -45,16 +46,14 @@ describe("a server with --dev", function()
 		check_works(sh, "copied")
 		assert.is_false(has_notice(node) or is_placeable(node))
 		sh:ok("veena log", "take the partitions from n1")
-		node:post("/v1/cluster/members", { id = "n1", addr = "127.0.0.1:9000", beside = true }, 201)
+		Fleet.build(c):add_broker("n1", { beside = true })
 		eventually(10000, "n1 is placeable", function() return is_placeable(node) end)
 	end)
 
 	harness.case("keeps them if a broker has run beside it", dev(), function(c)
 		local sh, node = shell(c), c:leader()
 		sh:ok("veena topics create early")
-		local session = node:post("/v1/cluster/members", { id = "n1", addr = "127.0.0.1:9000", beside = true }, 201)
-			.json.session
-		node:post("/v1/cluster/members/n1/leave", { mode = "restart" }, 200, { ["X-Veena-Session"] = "n1:" .. session })
+		Fleet.build(c):add_broker("n1", { beside = true }):stop()
 		start_broker(sh, "b1")
 		check_stays(node, "early")
 	end)

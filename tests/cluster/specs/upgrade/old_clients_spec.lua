@@ -1,5 +1,6 @@
 -- The command and the agent of an earlier release work against today's daemon.
 
+local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
@@ -30,17 +31,13 @@ describe("the earlier release's", function()
 	}, function(c)
 		local node, old = c.nodes[1], release.cli(c, release.veena)
 		node:patch("/v1/settings", { failover_after_s = 3 }, 200)
-		run("mkdir %s/disks", c.dir)
 		c.datanode_tree, c.datanode_program = release.tree, release.veena
 		if release.format == 1 then release.use_patched_first_datanode(c, "admin:old password") end
 		-- The built-in rebalance policy needs the policy API of 0.2.0, so 0.1.0 can reproduce only its own.
 		if release.format == 1 then
 			run("%s policy push rebalance %s/policies/rebalance.lua", old, release.tree)
 		end
-		for _, id in ipairs(BROKERS) do datanodes.start(c, id) end
-		eventually(15000, "the brokers register", function()
-			return #datanodes.get(c, "/v1/cluster/members").members == 1 + #BROKERS
-		end)
+		Fleet.build(c, { datanodes = BROKERS })
 		run("%s topics create orders --partitions 3 --replicas 3", old)
 		run("%s topics create single --partitions 3", old)
 		wait_for_writes(c)

@@ -1,5 +1,6 @@
 -- Compatibility with released versions: their stored data opens, and a running cluster upgrades node by node.
 
+local Fleet = require "cluster.fleet"
 local json = require "dkjson"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
@@ -134,15 +135,11 @@ end
 local BROKERS = { "b1", "b2", "b3" }
 
 local function start_old_brokers(c)
-	run("mkdir %s/disks", c.dir)
 	datanodes.post(c, "/v1/users", { username = "broker", password = "upgrade password",
 		grants = { { action = "member", patterns = { "b*" } } } }, 201)
 	c.datanode_tree, c.datanode_program, c.datanode_user = release.tree, release.veena, "broker"
 	if release.format == 1 then release.use_patched_first_datanode(c, "broker:upgrade password") end
-	for _, id in ipairs(BROKERS) do datanodes.start(c, id) end
-	harness.eventually(15000, "the brokers register", function()
-		return #datanodes.get(c, "/v1/cluster/members").members == #c.nodes + #BROKERS
-	end)
+	Fleet.build(c, { datanodes = BROKERS })
 end
 
 -- Waits for a new acknowledgement on each partition, and checks that its leader has every acknowledged record.

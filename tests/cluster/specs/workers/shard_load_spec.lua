@@ -1,6 +1,6 @@
 -- The balance of shards by the CPU that their workers report.
 
-local begin = require "cluster.stateless_setup"
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 
 local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
@@ -19,11 +19,12 @@ end
 
 -- Returns a function that sends more reports, and returns whether the rebalance would then move a shard.
 local function start(c)
-	local node, fleet, sh = begin(c, 24)
+	local fleet = Fleet.build(c, Fleet.jobs(24))
+	local node, sh = fleet.node, fleet.sh
 	-- The workers send no heartbeats while they report, so their leases must outlast the test on a busy machine.
 	node:patch("/v1/settings", { failover_after_s = 3600, dead_after_s = 3600 }, 200)
-	for _ = 1, 3 do fleet:add{ "jobs" } end
-	fleet:settle(24)
+	for _ = 1, 3 do fleet:add_worker { "jobs" } end
+	fleet:wait("even", 24)
 	node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
 	sh:ok("veena policy set rebalance extra_metrics=cpu")
 	math.randomseed(tonumber(os.getenv("SEED")) or 1)

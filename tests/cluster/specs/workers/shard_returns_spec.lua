@@ -1,13 +1,12 @@
 -- A shard returns to the worker that it had to leave.
 
-local begin = require "cluster.stateless_setup"
-local fake_workers = require "cluster.fake_workers"
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 
 local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
 local NAMES = { "w1", "w2", "w3" }
 
-local function add(fleet, name) return fleet:add({ "jobs" }, nil, { name = name }) end
+local function add(fleet, name) return fleet:add_worker({ "jobs" }, nil, { name = name }) end
 
 -- The name of each shard's worker.
 local function machines(node)
@@ -19,19 +18,20 @@ local function machines(node)
 end
 
 local function start(c, shards, settings)
-	local node, fleet, sh = begin(c, shards)
+	local fleet = Fleet.build(c, Fleet.jobs(shards))
+	local node, sh = fleet.node, fleet.sh
 	if settings then node:patch("/v1/settings", settings, 200) end
 	local workers = {}
 	for _, name in ipairs(NAMES) do workers[name] = add(fleet, name) end
-	fleet:settle(shards)
+	fleet:wait("even", shards)
 	return node, fleet, workers, machines(node), sh
 end
 
 local function await_layout(node, fleet, wanted)
-	fleet:run("the shards are on " .. wanted, function()
+	fleet:wait("the shards are on " .. wanted, function()
 		return machines(node) == wanted and node:get("/v1/summary", 200).json.moving == 0, machines(node)
 	end)
-	fleet:run("the workers know their shards", function() return true end)
+	fleet:wait("the workers know their shards", function() return true end)
 end
 
 describe("shards", function()
@@ -52,7 +52,7 @@ describe("shards", function()
 		fleet:retire(workers.w2)
 		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
 		add(fleet, "w2")
-		fleet:add({ "jobs-other" }, nil, { name = "w2" })
+		fleet:add_worker({ "jobs-other" }, nil, { name = "w2" })
 		node:post("/v1/control/rebalance/resume", "{}")
 		await_layout(node, fleet, before)
 	end)
@@ -82,13 +82,13 @@ describe("shards", function()
 		local others = { workers.w1.shards, workers.w3.shards }
 		workers.w2:kill()
 		local restarted = add(fleet, "w2")
-		fleet:run("the shards have returned", function() return #restarted.shards == 4 end)
+		fleet:wait("the shards have returned", function() return #restarted.shards == 4 end)
 		await_layout(node, fleet, before)
 		assert.same(others, { workers.w1.shards, workers.w3.shards })
 	end)
 
-	harness.case("do not make the push of an older copy of the layout ask for consent", CLUSTER, function(c)
-		local _, _, sh = begin(c, 2)
+	Fleet.case("do not make the push of an older copy of the layout ask for consent", Fleet.jobs(2), function(fleet)
+		local sh = fleet.sh
 		sh:write("layout.lua", harness.read("policies/compat/v0_5/layout.lua"))
 		assert.not_matches("drops", sh:ok("veena policy push layout layout.lua --no-check"))
 	end)
@@ -96,7 +96,7 @@ describe("shards", function()
 	harness.case("go to a namesake that runs beside a worker", CLUSTER, function(c)
 		local _, fleet = start(c, 12)
 		add(fleet, "w1")
-		fleet:settle(12)
+		fleet:wait("even", 12)
 	end)
 
 	harness.case("remember the user, and stay where an operator moves them", CLUSTER, function(c)
@@ -112,11 +112,13 @@ describe("shards", function()
 		end
 		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
 		fleet:retire(workers.w1)
-		fleet:settle(12)
-		local others = fake_workers(node)
-		local stranger = add(others, "w1")
+		fleet:wait("even", 12)
+		local credentials = fleet.worker_headers
+		fleet.worker_headers = {}
+		local stranger = add(fleet, "w1")
 		assert.equal(0, formers())
-		others:retire(stranger)
+		fleet:retire(stranger)
+		fleet.worker_headers = credentials
 
 		local returned = add(fleet, "w1")
 		assert.equal(4, formers())
@@ -124,7 +126,7 @@ describe("shards", function()
 		await_layout(node, fleet, before)
 		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
 		node:post(("/v1/topics/jobs/partitions/%d/move"):format(returned.shards[1].partition), { target = workers.w2.id })
-		fleet:run("the shard has moved", function() return #workers.w2.shards == 5 end)
+		fleet:wait("the shard has moved", function() return #workers.w2.shards == 5 end)
 		assert.equal(3, formers())
 	end)
 end)

@@ -1,10 +1,9 @@
 -- Whether shards run, the readiness of workers, and the pacing of moves.
 
-local begin = require "cluster.stateless_setup"
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local stream = require "cluster.stream"
 
-local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
 local JOBS = { "jobs" }
 local REPORTING = { reports_states = true }
 
@@ -24,23 +23,23 @@ end
 -- A spare of another topic becomes ready only through a rebalance, which also plans for `jobs`.
 local function await_rebalance(node, fleet)
 	node:post("/v1/topics", { name = "jobs-probe", partitions = 1, stateless = true })
-	local probes = { fleet:add{ "jobs-probe" }, fleet:add{ "jobs-probe" } }
-	fleet:run("the rebalance has run", function() return probes[1].ready and probes[2].ready end)
+	local probes = { fleet:add_worker { "jobs-probe" }, fleet:add_worker { "jobs-probe" } }
+	fleet:wait("the rebalance has run", function() return probes[1].ready and probes[2].ready end)
 	fleet:retire(table.unpack(probes))
 end
 
 local function await_shards(fleet, worker, count)
-	fleet:run(count .. " shards have arrived", function()
+	fleet:wait(count .. " shards have arrived", function()
 		assert(#worker.shards <= count, #worker.shards .. " shards have arrived")
 		return #worker.shards == count
 	end)
 end
 
 describe("shards", function()
-	harness.case("are listed again only if they differ from those that the worker has", CLUSTER, function(c)
-		local node, fleet = begin(c, 2)
-		local a = fleet:add(JOBS, nil, REPORTING)
-		fleet:settle(2)
+	Fleet.case("are listed again only if they differ from those that the worker has", Fleet.jobs(2), function(fleet)
+		local node = fleet.node
+		local a = fleet:add_worker(JOBS, nil, REPORTING)
+		fleet:wait("even", 2)
 		local digest
 		local function list_if_changed()
 			local response = a:request("post", "/heartbeat", { version = a.version, shards_digest = digest }, 200).json
@@ -60,17 +59,17 @@ describe("shards", function()
 		assert.same({}, list_if_changed())
 	end)
 
-	harness.case("run only once their worker reports it", CLUSTER, function(c)
-		local node, fleet, sh = begin(c, 2)
-		local a = fleet:add(JOBS, nil, { reports_states = true, addr = "[::1]:7000" })
+	Fleet.case("run only once their worker reports it", Fleet.jobs(2), function(fleet)
+		local node, sh = fleet.node, fleet.sh
+		local a = fleet:add_worker(JOBS, nil, { reports_states = true, addr = "[::1]:7000" })
 		assert.is_true(a.accepts_states)
-		fleet:settle(2)
+		fleet:wait("even", 2)
 		assert.same({ false, "starting" }, { routes(node)[1].alive, routes(node)[1].fault })
 		assert.equal("shard_starting", why(node, 0).code)
 		assert.equal("degraded", find_reason(node, "shards_starting").severity)
 		sh:ok("veena members", a.id .. " is not ready: its first shards are still starting")
 
-		local watch = stream.open(node, "", "/v1/topics/jobs/routes/watch", fleet.headers)
+		local watch = stream.open(node, "", "/v1/topics/jobs/routes/watch", fleet.worker_headers)
 		a:report("running", { a.shards[2] })
 		watch:wait(30000, "the route", function(event) return event.record and event.record.routes[2].alive end)
 		assert.equal("[::1]:8001", routes(node)[2].addr)
@@ -78,7 +77,7 @@ describe("shards", function()
 		assert.is_false(a.ready)
 
 		a:report("running", { { topic = "jobs", partition = 0, token = a.shards[1].token - 1 } })
-		fleet:add({ "jobs-other" }):report("running", { a.shards[1] })
+		fleet:add_worker({ "jobs-other" }):report("running", { a.shards[1] })
 		assert.is_false(routes(node)[1].alive)
 		for _, wrong in ipairs{ { state = "up" }, { state = "running", port = 65536 } } do
 			wrong.topic, wrong.partition, wrong.token = "jobs", 0, 1
@@ -113,11 +112,11 @@ describe("shards", function()
 		assert.is_true(response.json.accepts_states)
 	end)
 
-	harness.case("move an eighth at a time, except from a worker that stops", CLUSTER, function(c)
-		local node, fleet = begin(c, 23)
-		local old = fleet:add(JOBS)
-		fleet:settle(23)
-		local new = fleet:add(JOBS, nil, REPORTING)
+	Fleet.case("move an eighth at a time, except from a worker that stops", Fleet.jobs(23), function(fleet)
+		local node = fleet.node
+		local old = fleet:add_worker(JOBS)
+		fleet:wait("even", 23)
+		local new = fleet:add_worker(JOBS, nil, REPORTING)
 		local function expect(count)
 			await_shards(fleet, new, count)
 			await_rebalance(node, fleet)
@@ -144,63 +143,62 @@ describe("shards", function()
 	end)
 
 	-- Each of the 22 moves needs a plan of its own, so they would time out if the plans yielded to the creates.
-	harness.case("keep moving during a burst of creates", CLUSTER, function(c)
-		local node, fleet = begin(c, 44)
+	Fleet.case("keep moving during a burst of creates", Fleet.jobs(44), function(fleet)
+		local node = fleet.node
 		node:patch("/v1/settings", { max_transfers = 1 }, 200)
-		fleet:add(JOBS)
-		fleet:settle(44)
-		local new = fleet:add(JOBS)
-		fleet:run("the new worker has its half", function()
+		fleet:add_worker(JOBS)
+		fleet:wait("even", 44)
+		local new = fleet:add_worker(JOBS)
+		fleet:wait("the new worker has its half", function()
 			node:post("/v1/topics", { name = "t", partitions = 100 })
 			node:delete("/v1/topics/t", 204)
 			return #new.shards == 22
 		end)
 	end)
 
-	harness.case("stop going to a worker whose first starts stall or fail", CLUSTER, function(c)
-		local node, fleet = begin(c, 9)
+	Fleet.case("stop going to a worker whose first starts stall or fail", Fleet.jobs(9), function(fleet)
+		local node = fleet.node
 		node:patch("/v1/settings", { move_stall_s = 1 }, 200)
-		local old = fleet:add(JOBS)
-		fleet:settle(9)
-		local bad = fleet:add(JOBS, nil, REPORTING)
+		local old = fleet:add_worker(JOBS)
+		fleet:wait("even", 9)
+		local bad = fleet:add_worker(JOBS, nil, REPORTING)
 		await_shards(fleet, bad, 1)
 		local number = bad.shards[1].partition
-		fleet:run("the start stalls", function() return routes(node)[number + 1].fault == "not_started" end)
+		fleet:wait("the start stalls", function() return routes(node)[number + 1].fault == "not_started" end)
 		assert.matches("has not started", find_reason(node, "shard_failed").message)
-		local good = fleet:add(JOBS)
-		fleet:settle(8, { old, good }) -- The stalled start has freed the only slot.
+		local good = fleet:add_worker(JOBS)
+		fleet:wait("even", 8, { old, good }) -- The stalled start has freed the only slot.
 		bad:release("jobs/" .. number, "timed out")
-		fleet:settle(9, { old, good })
+		fleet:wait("even", 9, { old, good })
 		await_rebalance(node, fleet)
 		assert.same({ false, 0 }, { bad.ready, #bad.shards })
 	end)
 
-	harness.case("stay with the one good worker, however many have a bad release #extended", CLUSTER, function(c)
-		local node, fleet = begin(c, 8)
-		local good = fleet:add(JOBS)
-		fleet:settle(8)
+	Fleet.case("stay with the one good worker, however many have a bad release #extended", Fleet.jobs(8), function(fleet)
+		local node = fleet.node
+		local good = fleet:add_worker(JOBS)
+		fleet:wait("even", 8)
 		for _ = 1, 3 do
-			local bad = fleet:add(JOBS, nil, REPORTING)
+			local bad = fleet:add_worker(JOBS, nil, REPORTING)
 			await_shards(fleet, bad, 1)
 			bad:release(next(bad.running), "exit status 1")
-			fleet:settle(8, { good })
+			fleet:wait("even", 8, { good })
 			await_rebalance(node, fleet)
 			assert.same({ 8, 0, false }, { #good.shards, #moves(node), bad.ready })
 		end
 	end)
 
-	harness.case("that fail everywhere do not keep a new worker unready #extended", CLUSTER, function(c)
-		local _, fleet = begin(c, 8)
-		local old = fleet:add(JOBS)
-		fleet:settle(8)
-		local new = fleet:add(JOBS, nil, REPORTING)
+	Fleet.case("that fail everywhere do not keep a new worker unready #extended", Fleet.jobs(8), function(fleet)
+		local old = fleet:add_worker(JOBS)
+		fleet:wait("even", 8)
+		local new = fleet:add_worker(JOBS, nil, REPORTING)
 		await_shards(fleet, new, 1)
 		local key = next(new.running)
 		new:release(key, "bad data")
-		fleet:run("the old worker tries", function() return old.running[key] end)
+		fleet:wait("the old worker tries", function() return old.running[key] end)
 		old:release(key, "bad data")
-		fleet:run("the new worker tries again", function() return new.running[key] end)
-		fleet:run("another shard proves it", function()
+		fleet:wait("the new worker tries again", function() return new.running[key] end)
+		fleet:wait("another shard proves it", function()
 			local broken = new.running[key]
 			for _, shard in ipairs(new.shards) do
 				new:report(shard.partition == broken.partition and "failed" or "running", { shard })
@@ -209,35 +207,35 @@ describe("shards", function()
 		end)
 	end)
 
-	harness.case("that have recovered from an outage do not excuse a bad release #extended", CLUSTER, function(c)
-		local node, fleet = begin(c, 8)
-		local good = fleet:add(JOBS)
-		fleet:settle(8)
+	Fleet.case("that have recovered from an outage do not excuse a bad release #extended", Fleet.jobs(8), function(fleet)
+		local node = fleet.node
+		local good = fleet:add_worker(JOBS)
+		fleet:wait("even", 8)
 		-- Only its next heartbeat proves the worker. Beside one that has only failed, the new worker would be a spare.
-		fleet:run("the good worker is ready", function() return good.ready end)
+		fleet:wait("the good worker is ready", function() return good.ready end)
 		for partition = 0, 7 do good:release("jobs/" .. partition, "the database is down") end
-		fleet:settle(8)
-		local bad = fleet:add(JOBS, nil, REPORTING)
+		fleet:wait("even", 8)
+		local bad = fleet:add_worker(JOBS, nil, REPORTING)
 		await_shards(fleet, bad, 1)
 		bad:report("failed")
 		await_rebalance(node, fleet)
 		assert.same({ 7, 0 }, { #good.shards, #moves(node) })
-		fleet:run("the bad worker gets no more shards", function()
+		fleet:wait("the bad worker gets no more shards", function()
 			for key in pairs(bad.running) do bad:release(key, "exit status 1") end
 			await_rebalance(node, fleet)
 			return #good.shards == 8 and #moves(node) == 0
 		end)
 	end)
 
-	harness.case("that once failed elsewhere do not make a worker with a broken topic ready #extended",
-		CLUSTER, function(c)
-		local node, fleet = begin(c, 1)
+	Fleet.case("that once failed elsewhere do not make a worker with a broken topic ready #extended",
+		Fleet.jobs(1), function(fleet)
+		local node = fleet.node
 		node:post("/v1/topics", { name = "jobs-2", partitions = 1, stateless = true }, 201)
-		local old = fleet:add{ "jobs-2" }
-		fleet:run("it is ready", function() return old.ready end)
+		local old = fleet:add_worker { "jobs-2" }
+		fleet:wait("it is ready", function() return old.ready end)
 		old:release("jobs-2/0", "the database is down")
-		fleet:settle(1)
-		local new = fleet:add({ "jobs", "jobs-2" }, nil, REPORTING)
+		fleet:wait("even", 1)
+		local new = fleet:add_worker({ "jobs", "jobs-2" }, nil, REPORTING)
 		old.leaving = true
 		await_shards(fleet, new, 2)
 		new:report("running", { new.running["jobs/0"] })
@@ -245,36 +243,37 @@ describe("shards", function()
 		assert.is_false(new.ready)
 	end)
 
-	harness.case("of one topic do not make up for another whose every start fails", CLUSTER, function(c)
-		local node, fleet = begin(c, 1)
+	Fleet.case("of one topic do not make up for another whose every start fails", Fleet.jobs(1), function(fleet)
+		local node = fleet.node
 		node:post("/v1/topics", { name = "jobs-2", partitions = 1, stateless = true }, 201)
-		local new = fleet:add({ "jobs", "jobs-2" }, nil, REPORTING)
+		local new = fleet:add_worker({ "jobs", "jobs-2" }, nil, REPORTING)
 		await_shards(fleet, new, 2)
 		new:report("running", { new.running["jobs/0"] })
 		new:report("failed", { new.running["jobs-2/0"] })
 		assert.is_false(new.ready)
-		local old = fleet:add{ "jobs-2" }
+		local old = fleet:add_worker { "jobs-2" }
 		new:release("jobs-2/0", "exit status 1")
 		await_shards(fleet, old, 1)
 		old:beat()
 		new:beat()
 		assert.is_false(new.ready)
 		old:release("jobs-2/0", "exit status 1")
-		fleet:run("it is ready once the shard proves to be at fault", function()
+		fleet:wait("it is ready once the shard proves to be at fault", function()
 			new:report("failed", { new.running["jobs-2/0"] })
 			return new.ready
 		end)
 	end)
 
-	harness.case("of a small topic that has failed on a new worker are named, with a way to retry", CLUSTER, function(c)
-		local node, fleet, sh = begin(c, 1)
+	Fleet.case("of a small topic that has failed on a new worker are named, with a way to retry",
+		Fleet.jobs(1), function(fleet)
+		local node, sh = fleet.node, fleet.sh
 		node:post("/v1/topics", { name = "jobs-2", partitions = 1, stateless = true }, 201)
-		local new = fleet:add({ "jobs", "jobs-2" }, nil, REPORTING)
+		local new = fleet:add_worker({ "jobs", "jobs-2" }, nil, REPORTING)
 		await_shards(fleet, new, 2)
 		new:report("running", { new.running["jobs/0"] })
 		new:report("failed", { new.running["jobs-2/0"] })
 		assert.equal("its first shards have failed to start", new.unready_reason)
-		local old = fleet:add{ "jobs", "jobs-2" }
+		local old = fleet:add_worker { "jobs", "jobs-2" }
 		new:release("jobs-2/0", "exit status 1")
 		await_shards(fleet, old, 1)
 		await_rebalance(node, fleet)
@@ -288,54 +287,54 @@ describe("shards", function()
 		assert.is_true(new.ready)
 	end)
 
-	harness.case("leave a spare ready, but not a worker of a missing topic", CLUSTER, function(c)
-		local node, fleet, sh = begin(c, 1)
-		local first, mistyped = fleet:add(JOBS), fleet:add{ "jobz" }
+	Fleet.case("leave a spare ready, but not a worker of a missing topic", Fleet.jobs(1), function(fleet)
+		local node, sh = fleet.node, fleet.sh
+		local first, mistyped = fleet:add_worker(JOBS), fleet:add_worker { "jobz" }
 		await_shards(fleet, first, 1)
-		local spare = fleet:add(JOBS, nil, REPORTING)
-		fleet:run("the spare is ready", function() return spare.ready end)
+		local spare = fleet:add_worker(JOBS, nil, REPORTING)
+		fleet:wait("the spare is ready", function() return spare.ready end)
 		fleet:retire(first)
 		await_shards(fleet, spare, 1)
 		spare:report("failed")
 		assert.is_false(spare.ready)
 		sh:ok("veena control pause rebalance test")
-		local idle = fleet:add(JOBS)
-		fleet:run("a pause holds up no rollout", function() return idle.ready end)
+		local idle = fleet:add_worker(JOBS)
+		fleet:wait("a pause holds up no rollout", function() return idle.ready end)
 		assert.equal("none of its topics exists", node:get("/v1/cluster/members/" .. mistyped.id, 200).json.unready_reason)
 	end)
 
-	harness.case("keep running until a target has been heard", CLUSTER, function(c)
-		local node, fleet = begin(c, 1)
+	Fleet.case("keep running until a target has been heard", Fleet.jobs(1), function(fleet)
+		local node = fleet.node
 		node:patch("/v1/settings", { failover_after_s = 10 }, 200)
-		local owner = fleet:add(JOBS)
-		fleet:settle(1)
-		local dead = fleet:add(JOBS)
+		local owner = fleet:add_worker(JOBS)
+		fleet:wait("even", 1)
+		local dead = fleet:add_worker(JOBS)
 		dead:kill()
 		owner.leaving = true
-		fleet:run("the dead worker is chosen", function() return moves(node)[1] end)
+		fleet:wait("the dead worker is chosen", function() return moves(node)[1] end)
 		assert.equal(dead.id, why(node, 0).blocked_by.member)
 		assert.is_true(dead:request("get", "/changes?version=" .. dead.version, nil, 200).json.version > dead.version)
-		local live = fleet:add(JOBS)
-		fleet:run("another is chosen", function()
+		local live = fleet:add_worker(JOBS)
+		fleet:wait("another is chosen", function()
 			assert.not_equal(dead.id, routes(node)[1].leader)
 			return live.shards[1]
 		end)
 		assert.equal(2, fleet.starts)
 	end)
 
-	harness.case("stay with an owner that does not release them, which is reported", CLUSTER, function(c)
-		local node, fleet, sh = begin(c, 2)
+	Fleet.case("stay with an owner that does not release them, which is reported", Fleet.jobs(2), function(fleet)
+		local node, sh = fleet.node, fleet.sh
 		node:patch("/v1/settings", { move_stall_s = 1 }, 200)
-		local owner = fleet:add(JOBS)
-		fleet:settle(2)
+		local owner = fleet:add_worker(JOBS)
+		fleet:wait("even", 2)
 		owner.stubborn = true
-		fleet:add(JOBS)
-		fleet:run("health reports it", function() return find_reason(node, "handover_stuck") end)
+		fleet:add_worker(JOBS)
+		fleet:wait("health reports it", function() return find_reason(node, "handover_stuck") end)
 		sh:exits(1, "veena health", "has not been released by " .. owner.id)
 		local move = moves(node)[1]
 		assert.same({ "stalled", "handover_stuck", 2 }, { move.blocked, why(node, move.partition).code, #owner.shards })
 		owner.stubborn = false
-		fleet:settle(2)
+		fleet:wait("even", 2)
 		sh:ok("veena health")
 	end)
 end)

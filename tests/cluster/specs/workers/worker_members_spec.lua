@@ -1,6 +1,6 @@
 -- The safeguards for members cover workers too, and brokers do not see them.
 
-local begin = require "cluster.stateless_setup"
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local stream = require "cluster.stream"
 
@@ -20,25 +20,25 @@ return require("shipped.layout").with{ name = "ssd_only",
 	forbids = function(plan, _, m) return plan.cluster:member(m.id).kind == "worker" and m.tags.disk ~= "ssd" end }]]
 
 describe("workers", function()
-	harness.case("are covered by the previews and audits of policies", CLUSTER, function(c)
-		local node, fleet, sh = begin(c, 4)
-		local plain = fleet:add(JOBS)
-		fleet:settle(4)
+	Fleet.case("are covered by the previews and audits of policies", Fleet.jobs(4), function(fleet)
+		local node, sh = fleet.node, fleet.sh
+		local plain = fleet:add_worker(JOBS)
+		fleet:wait("even", 4)
 		local function run(command, expected)
-			fleet:run("a heartbeat", function() return true end)
+			fleet:wait("a heartbeat", function() return true end)
 			sh:ok(command .. " 2>&1", expected)
 		end
 		sh:ok(("printf %%s '%s' > layout.lua"):format(SSD_ONLY))
 		run("veena policy try --no-check layout layout.lua", "4 of their shards break it, such as jobs/")
 		run("veena simulate layout.lua", "ssd_only: 4 -> 4")
 		run("EDITOR=true veena policy edit layout layout.lua --no-check --yes", "workers of jobs")
-		fleet:run("the audit finds them", function() return find_reason(node, "rule_broken") end)
+		fleet:wait("the audit finds them", function() return find_reason(node, "rule_broken") end)
 		assert.equal("ssd_only", node:get("/v1/why/topics/jobs/partitions/0", 200).json.partitions[1].violations[1].goal)
 		run("veena policy rollback layout --yes && veena policy push --no-check layout layout.lua", "also binds workers")
 		run("veena policy rollback layout --yes")
 
-		local fast = fleet:add(JOBS, { disk = "ssd" })
-		fleet:settle(4)
+		local fast = fleet:add_worker(JOBS, { disk = "ssd" })
+		fleet:wait("even", 4)
 		local function try(kind, body) return node:post("/v1/policies/" .. kind .. "/try", body, 200).json end
 		assert.same({}, try("layout", { source = SSD_ONLY }).warnings or {}) -- The shards now have somewhere to go.
 		for passes = 1, 2 do
@@ -51,11 +51,11 @@ describe("workers", function()
 		assert.same({}, try("rebalance", { page_token = "" }).view.topics)
 	end)
 
-	harness.case("are previewed in their own terms", NO_BROKERS, function(c)
-		local _, fleet, sh = begin(c, 4)
-		local hdd = fleet:add(JOBS, { disk = "hdd" }, { name = "hdd" })
-		local ssd = fleet:add(JOBS, { disk = "ssd" }, { name = "ssd" })
-		fleet:settle(4)
+	Fleet.case("are previewed in their own terms", Fleet.jobs(4, NO_BROKERS), function(fleet)
+		local sh = fleet.sh
+		local hdd = fleet:add_worker(JOBS, { disk = "hdd" }, { name = "hdd" })
+		local ssd = fleet:add_worker(JOBS, { disk = "ssd" }, { name = "ssd" })
+		fleet:wait("even", 4)
 		function sh.while_waiting() -- The previews together can outlast the leases.
 			hdd:beat()
 			ssd:beat()
@@ -80,28 +80,28 @@ describe("workers", function()
 		end
 	end)
 
-	harness.case("of two groups are each previewed once", CLUSTER, function(c)
-		local _, fleet, sh = begin(c, 4)
+	Fleet.case("of two groups are each previewed once", Fleet.jobs(4), function(fleet)
+		local sh = fleet.sh
 		sh:ok("veena topics create jobs2 --stateless --partitions 2")
-		local first, second = fleet:add(JOBS), fleet:add { "jobs2" }
-		fleet:run("all shards run", function() return #first.shards + #second.shards == 6 end)
+		local first, second = fleet:add_worker(JOBS), fleet:add_worker { "jobs2" }
+		fleet:wait("all shards run", function() return #first.shards + #second.shards == 6 end)
 		for worker, shards in pairs { [first] = 4, [second] = 2 } do
 			sh:ok("veena simulate --restart " .. worker.id, shards .. " shards, while their workers are down")
 		end
 	end)
 
-	harness.case("and their shards appear in no broker's watch", CLUSTER, function(c)
-		local node, fleet = begin(c, 2)
-		local first = fleet:add(JOBS, { driver = "redis" })
-		fleet:settle(2)
+	Fleet.case("and their shards appear in no broker's watch", Fleet.jobs(2), function(fleet)
+		local node = fleet.node
+		local first = fleet:add_worker(JOBS, { driver = "redis" })
+		fleet:wait("even", 2)
 		local function open(filter, client)
 			local headers = { Authorization = harness.as("admin:" .. CLUSTER.auth).Authorization, ["X-Veena-Client"] = client }
 			return assert(stream.open(node, "initial=true&domains=assignments,members" .. filter, nil, headers))
 		end
 		local watches = { { false, open("&topics_of=n1") }, { false, open("&member=n1") }, { false, open("", "agent") },
 			{ true, open("") }, { true, open("&member=" .. first.id) } }
-		local second = fleet:add(JOBS, { driver = "redis" })
-		fleet:settle(2)
+		local second = fleet:add_worker(JOBS, { driver = "redis" })
+		fleet:wait("even", 2)
 		node:patch("/v1/cluster/members/n1", { labels = { last = "yes" } }, 200)
 		for _, case in ipairs(watches) do
 			local sees, seen = case[1] or nil, {}
@@ -113,16 +113,17 @@ describe("workers", function()
 		end
 	end)
 
-	harness.case("record their logins, and are warned before their token expires", CLUSTER, function(c)
-		local node, fleet, sh = begin(c, 1)
-		local worker = fleet:add(JOBS)
+	Fleet.case("record their logins, and are warned before their token expires", Fleet.jobs(1), function(fleet)
+		local node, sh = fleet.node, fleet.sh
+		local worker = fleet:add_worker(JOBS)
 		local function login() return node:get("/v1/logins", 200).json.logins[1] end
 		assert.same({ member = worker.id, live = true, username = "w" }, login())
 		-- Half the lease leaves a busy machine as much time to log in as to see the warning.
 		local token = node:post("/v1/tokens", { username = "w", ttl_s = 10 }, 201).json
-		fleet.headers = { Authorization = "Bearer " .. token.token }
+		fleet.worker_headers = { Authorization = "Bearer " .. token.token }
 		worker:beat()
 		assert.equal(token.id, login().token_id)
+		worker:kill() -- Without a valid token, it could send no more heartbeats.
 		harness.eventually(30000, "the warning", function() return find_reason(node, "token_expiring") end)
 		sh:exits(1, "veena health", worker.id)
 		harness.eventually(30000, "the worker expires", function() return find_reason(node, "workers_expired") end)
@@ -130,11 +131,11 @@ describe("workers", function()
 		assert.same({ false, "its token has expired" }, { login().live, login().problem })
 	end)
 
-	harness.case("go through maintenance with a restart, and the last ones get a warning", CLUSTER, function(c)
-		local _, fleet, sh = begin(c, 2)
-		local a, b = fleet:add(JOBS, nil, { name = "a" }), fleet:add(JOBS, nil, { name = "b" })
+	Fleet.case("go through maintenance with a restart, and the last ones get a warning", Fleet.jobs(2), function(fleet)
+		local sh = fleet.sh
+		local a, b = fleet:add_worker(JOBS, nil, { name = "a" }), fleet:add_worker(JOBS, nil, { name = "b" })
 		local function maintenance(...) return "veena members maintenance " .. table.concat({ ... }, " ") .. " 2>&1" end
-		fleet:settle(2)
+		fleet:wait("even", 2)
 		sh:ok(maintenance("start --dry-run", a.id, b.id), "no other worker can take the shards of jobs")
 		assert.not_matches("no other worker", sh:ok(maintenance("start", a.id)))
 		fleet:retire(a)
@@ -143,8 +144,8 @@ describe("workers", function()
 		b:beat()
 		sh:exits(1, maintenance("stop --wait --timeout 4s", a.id), "no worker of its name")
 		b:beat()
-		local again = fleet:add(JOBS, nil, { name = "a" })
-		fleet:run("it is ready", function() return again.ready end)
+		local again = fleet:add_worker(JOBS, nil, { name = "a" })
+		fleet:wait("it is ready", function() return again.ready end)
 		sh:ok(maintenance("stop --wait", a.id), "maintenance ended")
 		sh:ok(maintenance("stop --json", a.id), '"members"')
 		sh:ok(maintenance("start", again.id))
@@ -152,31 +153,31 @@ describe("workers", function()
 		sh:exits(1, maintenance("stop typo"), "not found")
 	end)
 
-	harness.case("are a last resort after a crash, until they have outlived a lease", CLUSTER, function(c)
-		local node, fleet = begin(c, 4)
+	Fleet.case("are a last resort after a crash, until they have outlived a lease", Fleet.jobs(4), function(fleet)
+		local node = fleet.node
 		node:patch("/v1/settings", { failover_after_s = 10 }, 200)
-		local good = fleet:add(JOBS, nil, { name = "host" })
-		fleet:settle(4)
+		local good = fleet:add_worker(JOBS, nil, { name = "host" })
+		fleet:wait("even", 4)
 		for _ = 1, 3 do
 			assert.is_nil(find_reason(node, "flapping"))
-			local crashed = fleet:add(JOBS, nil, { name = "host" })
+			local crashed = fleet:add_worker(JOBS, nil, { name = "host" })
 			crashed:kill()
-			fleet:run("it expires", function() return node:get("/v1/cluster/members/" .. crashed.id).status == 404 end)
+			fleet:wait("it expires", function() return node:get("/v1/cluster/members/" .. crashed.id).status == 404 end)
 		end
 		assert.matches("the worker host has crashed", find_reason(node, "flapping").message)
 		local began_ms = harness.proc.now_ms()
-		local repaired = fleet:add(JOBS, nil, { name = "host" })
+		local repaired = fleet:add_worker(JOBS, nil, { name = "host" })
 		assert.matches("after a delay", repaired.unready_reason)
 		assert.is_nil(node:get("/v1/cluster/members/" .. good.id, 200).json.delayed)
-		fleet:run("the delay ends", function() return repaired.shards[1] or repaired.ready end)
+		fleet:wait("the delay ends", function() return repaired.shards[1] or repaired.ready end)
 		assert.is_true(harness.proc.now_ms() - began_ms >= repaired.lease_ms)
-		fleet:settle(4)
+		fleet:wait("even", 4)
 		assert.equal(6, fleet.starts)
 
 		node:patch("/v1/settings", { failover_after_s = 600 }, 200)
-		local last = fleet:add(JOBS, nil, { name = "host" })
+		local last = fleet:add_worker(JOBS, nil, { name = "host" })
 		fleet:retire(good, repaired)
-		fleet:settle(4)
+		fleet:wait("even", 4)
 		assert.is_true(node:get("/v1/cluster/members/" .. last.id, 200).json.delayed)
 	end)
 end)

@@ -1,5 +1,6 @@
 -- The Python package, as pip installs it. worker_conformance_spec.lua checks its use of the protocol.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 local workers = require "cluster.worker_commands"
@@ -137,7 +138,7 @@ describe("the Python package", function()
 	local without_partitions = { nodes = 1, flags = { "--own-partitions", "off" } }
 	harness.case("follows routes through a fork, deletion and growth, and ends its thread", without_partitions, function(c)
 		local n, sh = c.nodes[1], shell(c)
-		n:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201)
+		Fleet.build(c):add_broker("b1", { heartbeats = false })
 		n:post("/v1/topics", { name = "t" }, 201)
 		sh:write("program.py", ROUTES_PROGRAM)
 		sh:ok("PYTHONPATH=$OLDPWD/contrib/python /usr/bin/python3 -B program.py")

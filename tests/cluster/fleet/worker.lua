@@ -1,13 +1,14 @@
--- Workers that a test drives step by step. Their work stops at once, and they check the promise as they go.
+-- A scripted worker, which a test drives step by step. Its work stops at once, and it checks that no shard has two
+-- owners. It acts only when the test calls it, or while the test waits through its fleet.
 
 local harness = require "cluster.harness"
 
-local Fleet, Worker = {}, {}
-Fleet.__index, Worker.__index = Fleet, Worker
+local Worker = {}
+Worker.__index = Worker
 
 function Worker:request(method, path, body, want)
 	local headers = { ["X-Veena-Session"] = self.id .. ":" .. self.session }
-	for name, value in pairs(self.fleet.headers) do headers[name] = value end
+	for name, value in pairs(self.fleet.worker_headers) do headers[name] = value end
 	local node, target = self.fleet.node, "/v1/workers/" .. self.id .. path
 	if method == "post" then return node:post(target, body, want, headers) end
 	return node[method](node, target, want, headers)
@@ -35,6 +36,7 @@ function Worker:beat()
 			reports_states = self.reports_states }
 		local state, listed = self:request("post", "/heartbeat", body, 200).json, {}
 		self.version, self.released, self.shards = state.version, {}, state.shards
+		self.due_ms = harness.proc.now_ms() + state.lease_ms // 3
 		self.ready, self.unready_reason = state.ready, state.unready_reason
 		for _, shard in ipairs(state.shards) do
 			local key = shard.topic .. "/" .. shard.partition
@@ -44,6 +46,10 @@ function Worker:beat()
 		end
 		for key in pairs(self.running) do self.running[key] = listed[key] and self.running[key] end
 	until not self.released[1]
+end
+
+function Worker:beat_if_due()
+	if harness.proc.now_ms() >= self.due_ms then self:beat() end
 end
 
 -- Reports the state of some of its shards, by default of all.
@@ -65,55 +71,16 @@ function Worker:kill()
 	end
 end
 
--- The options are `name`, `addr` and `reports_states`.
-function Fleet:add(topics, tags, options)
-	options = options or {}
+function Worker.register(fleet, topics, tags, options)
 	local body = { topics = topics, tags = tags, name = options.name, addr = options.addr }
-	local w = self.node:post("/v1/workers", body, 201, self.headers).json
-	w.addr, w.reports_states = options.addr, options.reports_states
-	w.fleet, w.version, w.running, w.released = self, 0, {}, {}
-	table.insert(self.workers, setmetatable(w, Worker))
-	w:beat()
-	return w
+	local worker = fleet.node:post("/v1/workers", body, 201, fleet.worker_headers).json
+	worker.fleet = fleet
+	worker.addr = options.addr
+	worker.reports_states = options.reports_states
+	worker.version = 0
+	worker.running = {}
+	worker.released = {}
+	return setmetatable(worker, Worker)
 end
 
--- Keeps all workers going until `done` returns true.
-function Fleet:run(what, done)
-	harness.eventually(60000, what, function()
-		for _, w in ipairs(self.workers) do w:beat() end
-		return done()
-	end)
-end
-
--- Waits until `total` shards are evenly spread over `workers`, by default all, and no move is in flight.
-function Fleet:settle(total, workers)
-	self:run("the shards are even", function()
-		local least, most, sum = math.huge, 0, 0
-		for _, w in ipairs(workers or self.workers) do
-			least, most, sum = math.min(least, #w.shards), math.max(most, #w.shards), sum + #w.shards
-		end
-		return sum == total and most - least <= 1 and self.node:get("/v1/summary", 200).json.moving == 0,
-			("%d shards, %d to %d each"):format(sum, least, most)
-	end)
-end
-
-function Fleet:retire(...)
-	local leavers = { ... }
-	for _, w in ipairs(leavers) do w.leaving = true end
-	self:run("the shards are handed over", function()
-		for _, w in ipairs(leavers) do
-			if w.shards[1] then return false end
-		end
-		return true
-	end)
-	for _, w in ipairs(leavers) do
-		w:request("delete", "", nil, 204)
-		w:kill()
-	end
-end
-
--- `credentials` are "user:password".
-return function(node, credentials)
-	return setmetatable({ node = node, headers = credentials and harness.as(credentials) or {}, workers = {}, last = {},
-		starts = 0 }, Fleet)
-end
+return Worker

@@ -5,7 +5,7 @@
 -- Arrows: a folder of src/ includes only what stands below it. Rooms: an outside library is included only where it
 -- lives, and one without a room nowhere. Bans: calls that have a safe sibling or belong to base/. Forms: header
 -- guards, file length. One line for each finding, "file:line: what, and what to do"; exit
--- status 1 when there was one.
+-- status 1 when there was one. lua_layers.lua checks what the modules of lua/ require.
 
 -- ---- the rules ----
 
@@ -303,6 +303,9 @@ for _, file in ipairs(c_files("tests")) do
 	check_bans(file, blank(text), BANS)
 	check_form(file, text)
 end
+
+local check_lua_layers = dofile(arg[0]:match("^(.-)[^/]*$") .. "lua_layers.lua")
+if not arg[2] then check_lua_layers { list = list, read = read, exists = exists, find = find } end
 
 -- What somebody meets first stays short. Folders without a README are no part of the tree: a build, a node's data.
 for _, dir in ipairs(list("find . -mindepth 2 -maxdepth 2 -name README.md ! -path './.*/*' 2>/dev/null")) do

@@ -14,7 +14,7 @@ local function output_of(command)
 end
 
 local function markdown_files()
-	return output_of("find README.md docs contrib policies src tests/sim -name '*.md'"):gmatch("[^\n]+")
+	return output_of("find README.md docs contrib lua policies src tests/sim -name '*.md'"):gmatch("[^\n]+")
 end
 
 describe("the manual", function()

@@ -1,7 +1,8 @@
-/* veenad - one node of a veena cluster.
+/* veenad - one server of a veena cluster.
  *
- * Boot is a checklist; each step says why it stands where it stands. Whatever refuses ends in one line at error and the
- * exit status of the contract: 1 failed, 2 wrong settings, 3 refused to protect data, 4 stopped applying.
+ * This file starts and stops the server. The comment on each step of the startup explains its place in the order.
+ * A server that cannot start logs one error and exits with a documented status: 1 for a failure, 2 for invalid
+ * settings, and 3 for a refusal that protects data. Status 4 means that it had stopped applying entries.
  */
 #include <ev.h>
 #include <inttypes.h>

@@ -1,17 +1,19 @@
-/* From committed entries to effects.
+/* Apply a batch of committed entries to the store.
  *
- * Good path: begin a write transaction; for each entry its commands in order; write where the store now stands; commit;
- * publish the changes, the domains' versions, the applied index, in that order.
+ * Normally, one write transaction runs each entry's commands in order, records the applied index, and commits. Then the
+ * changes, the domains' versions and the applied index are published, in that order.
  *
- * Ways off it:
- *   refused      a command's checks stand before its first write: nothing is left but the index, and the count of the
- *                seals that the entry carries (remotes.c); the batch goes on
- *   refused late a command behind one that wrote: the batch is dropped and done again with a child transaction for each
- *                entry, which a refusal drops. Not at once so, since a child copies every page that it touches
- *   undecodable  the same, with no command run
- *   unknown type the batch ends before the entry and is committed; the caller hears ERR_VERSION
- *   failure      the whole batch is dropped, in memory too; the caller may give it again
- * Work in progress lives in f->work; f->state moves only when a commit has answered.
+ * The other outcomes are:
+ *   refused      A command validates before its first write. The entry changes only the index and the count of the
+ *                seals that it carries (remotes.c), and the batch continues.
+ *   refused late An earlier command of the entry has already written. The batch is rolled back and repeated with a
+ *                child transaction for each entry, which a refusal aborts. That is not the default, because a child
+ *                transaction copies every page that it touches.
+ *   undecodable  The entry is refused, and none of its commands runs.
+ *   unknown type The batch ends before the entry and is committed. The caller gets ERR_VERSION.
+ *   failure      The whole batch is rolled back, in memory too. The caller may submit it again.
+ *
+ * Uncommitted state is in f->work. f->state changes only after a successful commit.
  */
 #include <assert.h>
 #include <inttypes.h>

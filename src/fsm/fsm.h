@@ -1,11 +1,16 @@
-/* fsm/fsm.h - the state machine: committed entries in, the store's records out, the same bytes on every node.
+/* fsm/fsm.h - the state machine. It applies committed entries to the store, with the same result on every node.
  *
- * One LMDB write transaction per batch, one child transaction per entry: a refused entry leaves nothing but its index.
- * The applied index with its term, the Raft configuration, the store's transaction id and the newest entry type
- * consumed are written in the transaction that holds the effects; the in-memory copies move only after it committed,
- * the applied index last. Applying knows no clock, no chance, no floating point, no order of hashing: what varies
- * travels in the entry. Bytes that do not decode are refused the same way everywhere and consumed; a type this build
- * does not know stops the node before anything of that entry is applied.
+ * A batch of entries is applied in one LMDB write transaction. A refused entry has no effect on the records, because a
+ * command validates before it writes. Only if an entry is refused after one of its commands has written is the batch
+ * rolled back and repeated, then with a child transaction for each entry (see apply.c).
+ *
+ * The applied index with its term, the Raft configuration, the store's transaction id and the newest entry type applied
+ * are written in the same transaction as the effects. Their in-memory copies change only after the commit, the applied
+ * index last.
+ *
+ * Applying uses no clock, randomness, floating point or hash order: any value that can vary is part of the entry. An
+ * entry that cannot be decoded is refused on every node alike, and counts as applied. An entry of a type that this
+ * build does not know stops the node before any of it is applied.
  *
  * Thread: apply, unless a function says any. The spec module and tests use it from one thread of their own.
  */

@@ -1,11 +1,13 @@
-/* The apply thread's turn: committed entries into fsm.mdb, answers to whoever proposed them.
+/* The apply thread: applies committed entries to fsm.mdb, and returns the results to their proposers.
  *
- * Good path: what consensus handed out is gathered into one transaction's worth, applied, and only then answered; then
- * watchers wake. Consensus learns the applied index, and what the servers report, when it next looks.
- * How it fails: a disk that refuses is tried again for 30 s (100 ms doubling to 5 s) while the thread stays free to
- * end; then, and at once for an entry this build does not know, the node stops applying. The entry does not count as
- * applied, so a restart meets it again. What was in hand is answered "outcome unknown": it is committed, others will
- * apply it. */
+ * It collects the entries from the consensus thread into a batch, applies it, and only then completes the proposals and
+ * wakes the watchers. The consensus thread reads the applied index and the servers' reports in its next turn.
+ *
+ * After a disk error, the batch is retried for 30 s, with a delay that doubles from 100 ms to 5 s, and the thread can
+ * still be stopped. After that, or at once for an entry type that this build does not know, the node stops applying.
+ * The entry does not count as applied, so a restart tries it again. Proposals in flight end with "outcome unknown",
+ * because their entries are committed and other nodes will apply them.
+ */
 #include "node/node_internal.h"
 
 #include <assert.h>

@@ -1,8 +1,8 @@
-/* Making a core, time, and the door through which messages come in. What a message means stands with its rule.
+/* Create a Raft instance, advance its clock, and validate and dispatch incoming messages.
  *
- * The term rule of §5.1 is here: a lower term is answered or dropped, a higher one followed - but only from servers the
- * configuration knows, and from whoever leads (a new server may be led by one it was never told of). Votes and
- * pre-votes have rules of their own, in election.c.
+ * This file implements the term rule of §5.1. A message with a lower term is rejected or dropped. A higher term is
+ * adopted only from a server in the configuration or from a leader, because a new server may have a leader that it
+ * does not know yet. Votes and pre-votes have their own rules, in election.c.
  */
 #include "raft/raft_internal.h"
 

@@ -95,6 +95,7 @@ local function inject_live_fault(w, roll)
   local name, p, draw = pick(roll, sorted_names(w.adapter.live_faults)), pick(roll, w.partitions), roll(1000)
   local a = w:assignment(p)
   local b = draw % 3 == 0 and a.followers[draw // 3 % math.max(1, #a.followers) + 1] or a.leader
+  b = b or a.followers[1] -- Another fault has left the partition without a leader.
   if b then
     w:note("inject the adapter's fault %s on %s, for %s", name, b.id, p.name)
     local ok, problem = pcall(w.adapter.live_faults[name], b, p)
@@ -289,7 +290,8 @@ function random.run(w, seed, seconds)
     local function roll(n) return own:roll(n) end
     round.tasks = round.tasks + 1
     w:spawn(function()
-      while loop.now() < deadline do
+      -- Each task has its first turn, even if the faults of the others have used up a short round.
+      repeat
         -- No new fault starts while the operator waits for the cluster to heal.
         if round.calm then
           w:sleep(0.1)
@@ -297,7 +299,7 @@ function random.run(w, seed, seconds)
           step(w, roll, round)
           linger(w, roll)
         end
-      end
+      until loop.now() >= deadline
       round.tasks = round.tasks - 1
     end)
   end

@@ -95,7 +95,8 @@ describe("the move of a replica", function()
 		-- A new topic that needs every broker gets all of its replicas at once, but no leader on the avoided one.
 		run("veena control pause rebalance test")
 		for topic, limit in pairs { plain = 0, limited = 100 } do
-			run("veena policy set placement max_per_broker=" .. limit)
+			-- b4 is avoided for only 25 seconds, which the review of `veena policy set` can use up.
+			c.nodes[1]:patch("/v1/policies/placement", { params = { max_per_broker = limit } }, 200)
 			run(("veena topics create %s -p 4 -r 4"):format(topic))
 			for _, a in ipairs(get(c, ("/v1/topics/%s/assignments"):format(topic)).assignments) do
 				assert.same({ 4, true }, { #a.replicas, a.owner_id ~= "b4" })

@@ -344,7 +344,9 @@ describe("data nodes", function()
 			local acks, log = lines(c, a.owner_id, a, "acknowledged"), lines(c, a.owner_id, a)
 			local count = a.replicas and tonumber(acks[#acks]:match("^%d+")) or #log
 			first = first or count
-			return count > first + 1 and table.move(log, 1, count, 1, {})
+			-- After a move, the copied records appear later than the new owner, and are not its own writes.
+			local has_written = a.replicas or log[count]:match("^%d+ (%S+)") == a.owner_id
+			return has_written and count > first + 1 and table.move(log, 1, count, 1, {})
 		end)
 	end
 
@@ -448,7 +450,8 @@ describe("data nodes", function()
 		end)
 	end
 
-	local SECURED = { nodes = 1, alone = true, auth = "correct horse", flags = FLAGS }
+	local SECURED = { nodes = 1, alone = true, auth = "correct horse", flags = FLAGS,
+		state = { "/v1/recovery", "/v1/assignments", logs = "*.datanode.log" } }
 
 	harness.case("lose nothing to an older or foreign disk after a clean stop", SECURED, function(c)
 		local node = start_fleet(c, "b1", "b2")

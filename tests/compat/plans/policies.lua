@@ -1,0 +1,120 @@
+-- The sets of policies under which the plans of two releases are compared. Both releases get the same texts: those of
+-- the examples come from the tree of the older one.
+
+local veena = require "veena.spec"
+
+local API = "--!veena 2\n"
+
+local function layout_with(goals)
+	return veena.policy{ source = API .. ('return require("shipped.layout").with(%s)'):format(goals),
+		tolerates_errors = true }
+end
+
+-- A policy of 0.3.0 that passes its own goal, which has every kind of hook.
+local RELEASED_GOAL = API .. [[
+local model, successor = require "lib.balance_model", require "lib.balance_successor"
+local enforce = require "lib.balance_enforce"
+local own = { name = "own", urgent = URGENT, soft = true,
+  forbids = function(_, p, to) return p.partition % 5 == 0 and to.tags.spot end,
+  aborts = function(_, p) return p.partition % 7 == 0 and "it is unlucky" or nil end,
+  plan = function(plan)
+    local from, to = plan.eligible[1], plan.eligible[#plan.eligible]
+    for entry in model.rotate(plan, from and model.holdings(plan, from) or {}) do
+      local p = model.partition(plan, entry.topic, entry[1])
+      local obstacle = model.holds(p, to) and "company" or model.immovable(plan, p, from)
+        or model.objection(plan, p, from, to)
+      model.charge(plan, 1000)
+      if obstacle then
+        model.note(plan, obstacle, "%s stays, with %d slots and %d intents", entry.topic, plan.slots, #plan.intents)
+      elseif model.is_open(plan) and model.count(plan, from, entry.topic) > 1 then
+        model.move(plan, p, from, to, "the first gives to the last")
+      end
+    end
+  end }
+local off_spot = { name = "off_spot", plan = enforce.transfers, only_transfers = true,
+  leader_cost = function(_, _, m) return m.tags.spot and 1 or 0 end }
+local first = { name = "first", only_transfers = true, plan = function(plan)
+  local p = model.partition(plan, "orders", 0)
+  local to = p.record.replicas and not successor.why_fixed(p) and successor.choose(plan, p)
+  local obstacle = to and successor.objection(plan, p, to)
+  if obstacle then
+    model.note(plan, obstacle, "orders keeps its leader, with %d slots", plan.slots)
+  elseif to and to.id < p.leader.id then
+    model.transfer(plan, p, to, "it comes first")
+  end
+end }
+local ssd = { name = "ssd", plan = enforce.moves, problem = "has no SSD",
+  cost = function(_, p, m) return p.partition == 1 and m.tags.disk ~= "ssd" and 1 or 0 end }
+local goals = { "constraints", "capacity", own, "sites", ssd, "load", "replicas", off_spot, first, "leaders" }
+return { plan = function(cluster) return require("lib.balance").plan(cluster, { goals = goals }) end }]]
+
+local ALLOWED = API .. [[
+local placement = require "shipped.placement"
+function placement.allowed(_, topic, partition, member)
+  return (partition + #topic.name) % 4 ~= 0 or member.tags.disk == "ssd", "it needs an SSD"
+end
+return placement]]
+
+local FAILING_HOOKS = [[{ name = "failing",
+  applies = function(_, topic) return assert(topic.name ~= "t0004") end,
+  forbids = function(_, p, m) return p.partition == 2 and m.tags.spot and m.tags.nothing.more end,
+  leader_cost = function(_, p) return p.partition == 1 and -1 or 0 end }]]
+
+-- Returns a list of { name =, make = function() returning the policies by kind }.
+return function(tree)
+	local sets = {}
+	local function add(name, make)
+		table.insert(sets, { name = name, make = make })
+	end
+	local function add_params(name, rebalance, layout)
+		add(name, function()
+			return { rebalance = veena.shipped("rebalance", rebalance), layout = layout and veena.shipped("layout", layout) }
+		end)
+	end
+	local function add_files(folder, ...)
+		local kinds = { ... }
+		add(folder, function()
+			local policies = {}
+			for _, kind in ipairs(kinds) do
+				policies[kind] = veena.policy(("%s/%s/%s.lua"):format(tree, folder, kind))
+			end
+			return policies
+		end)
+	end
+
+	add_params("built-in", nil)
+	add_params("rebuilds", { replace_dead_after_s = 60 })
+	add_params("limited", { replace_dead_after_s = 60, max_bytes = 30000000000, cooldown_s = 300 })
+	add_params("rate", { metric = "rate", leaders = "preferred" })
+	add_params("two metrics", { extra_metrics = "rate,cpu" }, { leader_metric = "rate" })
+	add_params("reordered", { goals = { "constraints", "replicas", "sites", "leaders" }, metric = "missing" })
+	add_params("max_per_broker", nil, { max_per_broker = 3 })
+	add_params("keep_apart", nil, { keep_apart = { { "orders", "t*" } } })
+	add_params("leader_site", { replace_dead_after_s = 60 }, { leader_site = "r1" })
+	for _, name in ipairs{ "exempt", "leader_order", "local_moves", "slow_brokers", "spot", "ssd", "strict_sites",
+		"together", "topic_leaders" } do
+		add_files("contrib/policies/" .. name, "layout")
+	end
+	for _, name in ipairs{ "incoming", "quiet", "window" } do
+		add_files("contrib/policies/" .. name, "rebalance")
+	end
+	for _, name in ipairs{ "canary", "disks", "racks" } do
+		add_files("spec/released/" .. name, "placement", "rebalance")
+	end
+	add_files("policies", "placement", "rebalance", "layout", "failover")
+	add("allowed", function() return { placement = veena.policy{ source = ALLOWED } } end)
+	add("forbids", function()
+		return { layout = layout_with[[{ name = "retire", forbids = function(_, _, m) return m.id == "b001" end }]] }
+	end)
+	add("failing hooks", function() return { layout = layout_with(FAILING_HOOKS) } end)
+	for _, urgent in ipairs{ "true", "false" } do
+		add("released goal, urgent " .. urgent, function()
+			return { rebalance = veena.policy{ source = RELEASED_GOAL:gsub("URGENT", urgent) } }
+		end)
+	end
+	add("minimal", function()
+		local request = '{ goals = { "sites" }, meets_rules = true, fill = { "b002" } }'
+		return { rebalance = veena.policy{ source = API .. ('return require("engine.minimal")(%s)'):format(request) } }
+	end)
+	return sets
+end

@@ -67,7 +67,7 @@ local function show_decisions(body)
       parts[#parts + 1] = outcomes[name] and ("%d %s"):format(outcomes[name], name) or nil
     end
     local did = #parts > 0 and table.concat(parts, ", ") or "nothing to do"
-    rows[i] = { d.id, when(d.at), d.kind, d.topic, did, d.reason }
+    rows[i] = { d.id, when(d.at), d.kind, d.topic, did, output.is_for_terminal() and d.summary or d.reason }
   end
   output.table({ "ID", "AT", "KIND", "TOPIC", "INTENTS", "REASON" }, rows)
 end
@@ -76,7 +76,7 @@ local function show_decision(d)
   output.facts{
     { "id", d.id }, { "kind", d.kind }, { "at", when(d.at) }, { "index", d.index }, { "trigger", d.trigger },
     { "policy", d.policy_version > 0 and ("%s, version %d"):format(d.source, d.policy_version) or d.source },
-    { "took", ("%.1f ms"):format(d.duration_ms) }, { "reason", d.reason },
+    { "took", ("%.1f ms"):format(d.duration_ms) }, { "reason", output.is_for_terminal() and d.summary or d.reason },
     { "view", d.saw and "kept" or "not kept" },
   }
   local rows = {}

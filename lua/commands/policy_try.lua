@@ -46,7 +46,7 @@ local function show(kind, r)
     local what, does = trial.describe_intent(refused.intent)
     rows[#rows + 1] = { refused.pass, what, does, refused.code, refused.rule or refused.intent.reason }
   end
-  local summary = { r.reason }
+  local summary = { output.is_for_terminal() and r.summary or r.reason }
   if #rows > 0 then
     output.table({ "PASS", "WHAT", "DOES", "ALLOWED", "REASON" }, rows)
   else

@@ -236,7 +236,7 @@ end
 ---@return string? failure why no file was written
 function kafka.finish(plan, o, result, run)
   local report = result.report
-  if plan.request.minimal and report.reason:find("^unknown goal") then
+  if report.state == "unknown_goal" then
     usage("%s", report.reason)
   end
   plan:read_result(result.final, report)

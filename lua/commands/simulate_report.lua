@@ -7,7 +7,6 @@ local verdicts = require "veena.commands.verdicts"
 
 local simulate_report = {}
 
-local BALANCE_GOALS = { load = true, replicas = true, topics = true, leader_load = true, leaders = true }
 local BAR_WIDTH, MEMBERS_SHOWN, ITEMS_SHOWN = 16, 24, 10
 
 local function percent(fraction)
@@ -82,26 +81,6 @@ local function add_violations(r, add)
   end
 end
 
----A rule that keeps the members uneven works as intended, but the policy calls that "blocked", as it does a drain that
----cannot finish. Rewords the reason if only balance is blocked, and only by goals or parameters.
----@param r table the report of the brokers, or of a group of workers
----@return string
-local function reword_reason(r)
-  local notes = r.converged and r.reason:match("^blocked: (.+)")
-  if not notes then
-    return r.reason
-  end
-  local limits = {}
-  for note in notes:gmatch("[^; ][^;]*") do
-    local gap, goal, obstacle = note:match("^(.*) %(goal ([^:,]+)[^,]*, blocked by (%S+)%)$")
-    if not BALANCE_GOALS[goal] then
-      return r.reason
-    end
-    table.insert(limits, ("as %s allows (%s)"):format(obstacle, gap))
-  end
-  return "as even " .. table.concat(limits, ", and ")
-end
-
 local function show_summary(r, is_for_person)
   local facts = {}
   local function add(name, format, ...)
@@ -153,7 +132,7 @@ local function show_summary(r, is_for_person)
   end
   if r.quorum then
     add("result", "%s in pass %d with max_moves %d: %s", r.converged and "converged" or "NOT converged", r.passes,
-      r.max_moves, is_for_person and reword_reason(r) or r.reason)
+      r.max_moves, is_for_person and r.summary or r.reason)
   else
     add("result", "the servers would lose their quorum, so no partition would fail over or move")
   end
@@ -183,7 +162,7 @@ local function show_workers(r, all, is_for_person)
     end
   end
   add("result", "%s: %s", r.converged and "converged" or "NOT converged",
-    is_for_person and reword_reason(r) or r.reason)
+    is_for_person and r.summary or r.reason)
   output.facts(facts)
 end
 

@@ -6,8 +6,6 @@ local name_of, set_of = text.name_of, text.set_of
 
 local gaps = {}
 
-gaps.OUT_OF_SYNC = "partitions out of sync"
-
 local function partitions(count)
   return text.count(count, "partition")
 end
@@ -22,15 +20,15 @@ local function select_changes(plan, is_selected)
   return selected
 end
 
--- Returns the parts of the policy's reason that say what blocks one of these goals.
-local function list_obstacles(reason, is_wanted)
-  local parts = {}
-  for part in reason:gsub("^blocked: ", ""):gmatch("[^; ][^;]*") do
-    if is_wanted[part:match("%(goal (.-), blocked by .*%)$")] then
-      table.insert(parts, part)
+-- Returns what keeps these goals from being met.
+local function list_obstacles(report, is_wanted)
+  local list = {}
+  for _, obstacle in ipairs(report.obstacles or {}) do
+    if is_wanted[obstacle.goal] then
+      table.insert(list, obstacle)
     end
   end
-  return parts
+  return list
 end
 
 local function find_brokers(report, plan, add)
@@ -64,9 +62,9 @@ local function find_postponed_goals(report, minimal, add)
   if minimal.fill[1] then
     is_wanted.load, is_wanted.replicas = true, true
   end
-  for _, obstacle in ipairs(list_obstacles(report.reason, is_wanted)) do
-    if obstacle:find(gaps.OUT_OF_SYNC, 1, true) then
-      add("%s", obstacle)
+  for _, obstacle in ipairs(list_obstacles(report, is_wanted)) do
+    if obstacle.code == "pinned" then -- The planner pins the partitions that are out of sync.
+      add("%s", obstacle.reason)
     end
   end
 end
@@ -169,11 +167,17 @@ end
 ---Returns the reason with which a minimal plan ends. The policy's own is also about balance that was not requested.
 ---@param report table with its list `incomplete`
 ---@param minimal engine.MinimalRequest
----@return string
+---@return string reason
+---@return string? summary the same for people, if that differs
 function gaps.explain_minimal(report, minimal)
-  local obstacles = list_obstacles(report.reason, set_of(minimal.goals))
-  if obstacles[1] then
-    return "blocked: " .. table.concat(obstacles, "; ")
+  local reasons = {}
+  local summaries = {}
+  for i, obstacle in ipairs(list_obstacles(report, set_of(minimal.goals))) do
+    reasons[i] = obstacle.reason
+    summaries[i] = obstacle.summary
+  end
+  if reasons[1] then
+    return "blocked: " .. table.concat(reasons, "; "), table.concat(summaries, "; ")
   end
   return report.incomplete[1] and "the plan is incomplete" or "the request is met"
 end

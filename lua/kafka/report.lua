@@ -85,6 +85,20 @@ local function count_changes(report, plan)
   end
 end
 
+---Gives the policy's sentences Kafka's partition numbers. To the policy, a partition that is out of sync is pinned.
+---@param report table
+---@param plan veena.KafkaPlan
+local function translate_outcome(report, plan)
+  local restore_names = layout.name_restorer(plan.fleet)
+  for _, part in ipairs{ report, table.unpack(report.obstacles or {}) } do
+    for _, field in ipairs{ "reason", "summary" } do
+      if part[field] then
+        part[field] = restore_names(part[field]):gsub("pinned partitions", "partitions out of sync")
+      end
+    end
+  end
+end
+
 ---@class veena.KafkaRun
 ---@field policies table<string, userdata> by kind
 ---@field settings table for veena.cluster
@@ -95,7 +109,7 @@ end
 return function(report, plan, run)
   local request = plan.request
   report.failed, report.stopped, report.restarted = request.failed, request.stopped, request.restarted
-  report.reason = layout.name_restorer(plan.fleet)(report.reason):gsub("pinned partitions", gaps.OUT_OF_SYNC)
+  translate_outcome(report, plan)
   report.before = score_without_changes(plan, run, plan.was_up)
   report.during = request.restarted[1] and score_restart(plan, run)
   report.after = score_layout(plan, run, plan.change_of, plan.is_up, true)
@@ -103,6 +117,6 @@ return function(report, plan, run)
   count_changes(report, plan)
   report.incomplete = gaps.list(report, plan)
   if report.converged and request.minimal then
-    report.reason = gaps.explain_minimal(report, request.minimal)
+    report.reason, report.summary = gaps.explain_minimal(report, request.minimal)
   end
 end

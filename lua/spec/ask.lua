@@ -481,6 +481,7 @@ local function run_passes(veena, trial, c, out)
       out.logs[#out.logs + 1] = line
     end
     out.reason = type(r.reason) == "string" and r.reason or out.reason
+    out.summary = r.summary
     out.offline, out.not_called = r.offline and true, out.not_called or r.not_called
     out.instructions = out.instructions + r.instructions
     if #r.intents == 0 or pass == passes then
@@ -561,10 +562,11 @@ function ask.try(veena, texts, c, kind, args, _, records_engine, file_modules)
   if kind == "rebalance" and groups[1] and not (args.topic or args.member) then
     trial.layout = workers.tolerate_errors(layout)
     for _, group in ipairs(groups) do
-      local reason = out.reason
+      local reason, summary = out.reason or "", out.summary or out.reason or ""
       run_passes(veena, trial, group, out)
-      out.reason = ("%s; workers of %s: %s"):format(reason or "", table.concat(workers.topics(group), ", "),
-        out.reason or "")
+      local heading = ("; workers of %s: "):format(table.concat(workers.topics(group), ", "))
+      out.summary = summary .. heading .. (out.summary or out.reason or "")
+      out.reason = reason .. heading .. (out.reason or "")
     end
     add_all(warnings, workers.check_rules({ rebalance = policy, placement = placement, layout = layout }, groups))
   end

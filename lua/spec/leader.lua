@@ -5,6 +5,7 @@
 
 local Events = require "veena.spec.events"
 local controller = require "veena.spec.controller"
+local own_reasons = require "veena.spec.own_reasons"
 local veena = require "veena.spec"
 
 local PASS_S = 10 -- the leader's timer
@@ -28,6 +29,9 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field deferred_moves integer moves of shards that the plan wanted, and the core's pacing put off
 ---@field is_continuation? boolean the plan only went on with moves that an earlier pass had to put off
 ---@field reason? string that of the plan, if there was one
+---@field state? string how the engine's pass has ended
+---@field summary? string
+---@field obstacles? table[]
 ---@field reasons? table<string, string> why the liveness policy leaves each suspect alone
 ---@field logs string[]
 ---@field awaits_handover boolean a new replica has caught up, but the one that it replaces still leads
@@ -221,6 +225,22 @@ local function count_pass(run, turn, started)
   end
 end
 
+---The cluster does not call the rebalance policy while it could do nothing.
+---@param turn veena.Turn
+local function record_outcome(run, turn)
+  if not turn.reason and has_no_worker(run.cluster) then
+    turn.reason = "no worker is running"
+  end
+  local reason = turn.reason or run.cluster:setting("max_moves") == 0 and "max_moves is 0"
+  if reason then
+    local report = run.report
+    report.reason = reason
+    report.state = own_reasons.read_state(reason) or turn.state
+    report.summary = turn.summary
+    report.obstacles = turn.obstacles
+  end
+end
+
 ---Runs the controllers until they have nothing left to do at this instant.
 ---@param options? veena.TurnOptions
 ---@return veena.Turn
@@ -238,10 +258,7 @@ function Run:turn(options)
   end
   if options.plans then
     count_pass(self, turn, #report.moves - earlier_moves)
-    if not turn.reason and has_no_worker(self.cluster) then
-      turn.reason = "no worker is running"
-    end
-    report.reason = turn.reason or self.cluster:setting("max_moves") == 0 and "max_moves is 0" or report.reason
+    record_outcome(self, turn)
   end
   if self.brokers then
     self.brokers:follow(turn.touched)
@@ -334,7 +351,8 @@ local function pace_ideal(run, limits, turn, idle)
   elseif idle == 0 and next(run.slow) then
     return 0 -- The changes must end before the slow broker's next trial.
   end
-  local is_waiting, is_searching = run.report.reason:find("^waiting"), run.report.reason:find("^searching")
+  local is_waiting = run.report.state == "waiting"
+  local is_searching = run.report.state == "searching"
   if is_searching and turn.is_examining then -- Each pass examines further partitions, so these end by themselves.
     return PASS_S
   elseif idle > ((is_waiting or is_searching or turn.awaits_handover) and IDLE_PASSES_MAX or 0) then
@@ -369,7 +387,7 @@ function Run:settle(limits)
   local stop = self.now_s + (limits.run_s or limits.limit_s or brokers and LIMIT_S or math.huge)
   local busy_at, idle, decided = self.now_s, 0, false
   local function is_settled(idle_s)
-    return self.now_s - busy_at >= idle_s and not report.reason:find("^searching")
+    return self.now_s - busy_at >= idle_s and report.state ~= "searching"
   end
   self.deadline_ms = limits.deadline_ms or self.deadline_ms
   local passes_before = report.passes

@@ -3,7 +3,7 @@
 
 local planner = require "engine.planner"
 
-local balance = { check_options = planner.check_params }
+local balance = { check_options = require("engine.options").check }
 
 local OWN = { "weight", "pool", "strays", "calm", "metric", "extra_metrics", "tolerance", "max_bytes", "cooldown_s",
   "replace_dead_after_s", "leaders" }

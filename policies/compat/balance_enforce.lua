@@ -1,6 +1,6 @@
 --!veena 2
 -- lib.balance_enforce of 0.3.0: `plan` functions for a goal that has a `cost` or a `leader_cost`.
 
-local enforce = require "engine.enforce"
+local searches = require "compat.goal_searches"
 
-return { moves = enforce.moves, transfers = enforce.transfers }
+return { moves = searches.moves, transfers = searches.transfers }

@@ -50,7 +50,7 @@ local function apply_callbacks(plan, given)
 end
 
 -- Strays that wait for a slot will leave too, so targets are chosen by the load that will remain.
-local function move_strays(strays, plan, list, move)
+local function move_strays(strays, plan, queue, move)
   local leaving = {}
   for _, a in ipairs(strays) do
     local m, name = plan.by_id[a.owner_id], a.topic .. "/" .. a.partition
@@ -63,12 +63,12 @@ local function move_strays(strays, plan, list, move)
       leaving[name].singles, leaving[name] = leaving[name].singles + 1, nil
     end
   end
-  list.lookahead = #strays
-  require("engine.drafts").each_listed(plan, list, strays, function(p)
+  queue.lookahead = #strays
+  require("engine.needs").each_listed(plan, queue, strays, function(p)
     restore(p.topic .. "/" .. p.partition)
     move(p)
   end)
-  list.lookahead = nil
+  queue.lookahead = nil
   for name in pairs(leaving) do
     restore(name)
   end

@@ -2,11 +2,10 @@
 -- Up to 0.3.0, the fleet settings and the built-in rules were parameters of the placement policy. Operators still set
 -- them there, and wrappers read them from its `params`.
 
--- Names and defaults, in a list because `pairs` is slow in the sandbox.
-local DEFAULTS = {
-  "site_tag", "rack", "subsite_tags", "", "pool_tag", "", "weight_tag", "", "max_disk", 0.85,
-  "max_per_broker", 0, "max_per_broker_label", "", "leader_site", "", "leader_site_label", "", "leader_metric", "",
-}
+local FLEET = require "compat.fleet_params"
+-- The built-in rules, each followed by the value that switches it off.
+local RULES = { "max_per_broker", 0, "max_per_broker_label", "", "leader_site", "", "leader_site_label", "",
+  "leader_metric", "" }
 local SUBSITE_TAGS_MAX = 3
 
 local function check_shared(params)
@@ -19,14 +18,19 @@ local function check_shared(params)
   return require("shipped.layout").check_params(params)
 end
 
+local function declare(params, defaults)
+  for i = 1, #defaults, 2 do
+    local name = defaults[i]
+    params[name] = params[name] or defaults[i + 1]
+  end
+end
+
 ---Declares and validates those parameters in a placement policy. A value in the policy's source stays.
 ---@type fun(policy: table): table
 return function(policy)
   local params, check_own = policy.params or {}, policy.check_params
-  for i = 1, #DEFAULTS, 2 do
-    local name = DEFAULTS[i]
-    params[name] = params[name] or DEFAULTS[i + 1]
-  end
+  declare(params, FLEET)
+  declare(params, RULES)
   params.keep_apart = params.keep_apart or {}
   policy.params = params
 

@@ -3,10 +3,12 @@
 -- the round has covered everything in the worklist that is not settled.
 
 local model = require "engine.model"
+local search = require "engine.search"
 local survey = require "engine.survey"
 
 local audit = {}
 
+---@type fun(plan: engine.Plan, goal: engine.Goal, p: engine.Partition, m: engine.Member): string|false|nil
 local function forbidden_by(plan, goal, p, m)
   if goal == plan.goals[1] then
     local is_allowed, reason = plan.cluster:allowed(p.topic, p.partition, m.id)
@@ -17,6 +19,7 @@ local function forbidden_by(plan, goal, p, m)
 end
 
 -- Returns what is wrong with each replica of the partition. A cost is a broken rule only if the goal names a `problem`.
+---@type fun(plan: engine.Plan, goal: engine.Goal, p: engine.Partition): string[]
 local function list_problems(plan, goal, p)
   local problems = {}
   for _, m in ipairs(p.members) do
@@ -34,6 +37,7 @@ local function list_problems(plan, goal, p)
   return problems
 end
 
+---@type fun(plan: engine.Plan, goal: engine.Goal): any
 local function is_rule(plan, goal)
   if goal == plan.goals[1] then
     return plan.has_allowed
@@ -47,6 +51,7 @@ end
 
 -- Calls report(goal's name, partition, problem, count). The last of a sample stands for those beyond it. A further
 -- problem of the same partition has the count 0.
+---@type fun(plan: engine.Plan, goal: engine.Goal, list: table, report: function)
 local function check(plan, goal, list, report)
   local name, found = goal == plan.goals[1] and "allowed" or goal.name, 0
   for i, at in ipairs(list) do
@@ -60,7 +65,7 @@ local function check(plan, goal, list, report)
       report(name, name_of(at), problems[k], 0)
     end
   end
-  model.renew(plan)
+  search.renew(plan)
 end
 
 local function report_sample(plan, name, list, problem)
@@ -70,6 +75,7 @@ local function report_sample(plan, name, list, problem)
 end
 
 -- Reports the violations in this run's part of the worklist. An error in a hook counts as one.
+---@type fun(plan: engine.Plan, is_reported: function, report: function)
 local function check_worklist(plan, is_reported, report)
   local lists, seen = {}, {}
   for _, item in ipairs(require("engine.worklist").read(plan).items) do
@@ -88,9 +94,10 @@ local function check_worklist(plan, is_reported, report)
 end
 
 -- Returns the error of one of the goal's hooks for a member that could take a replica of the partition, or nil.
+---@type fun(plan: engine.Plan, goal: engine.Goal, p: engine.Partition): string?
 local function find_target_error(plan, goal, p)
   for _, m in ipairs(plan.eligible) do
-    if plan.work <= 0 or plan.errors.of_goal(goal, p) then
+    if plan.budget.work <= 0 or plan.errors.of_goal(goal, p) then
       break
     end
     for _, hook in ipairs{ "forbids", "cost" } do
@@ -103,9 +110,10 @@ local function find_target_error(plan, goal, p)
 end
 
 -- The other checks ask only about existing replicas, and so would not explain why a missing one is not added.
+---@type fun(plan: engine.Plan, lacking: engine.Sample, report: function)
 local function check_repairs(plan, lacking, report)
   for _, at in ipairs(lacking) do
-    local p = plan.work > 0 and model.find(plan, at.topic, at.partition)
+    local p = plan.budget.work > 0 and model.find(plan, at.topic, at.partition)
     for _, goal in ipairs(plan.goals) do
       if p and not p.busy and goal.is_own and goal.has_hooks and not list_problems(plan, goal, p)[1] then
         local problem = find_target_error(plan, goal, p)
@@ -115,7 +123,7 @@ local function check_repairs(plan, lacking, report)
       end
     end
   end
-  model.renew(plan)
+  search.renew(plan)
 end
 
 ---Reports the violations in one part, and tells the core which is the next.
@@ -146,6 +154,7 @@ function audit.run(plan, number)
   cluster:audited(nil)
 end
 
+---@type fun(plan: engine.Plan, goal: engine.Goal): any
 local function binds_only_targets(plan, goal)
   return goal == plan.goals[1] and plan.has_allowed or goal.forbids_holder
 end

@@ -8,43 +8,73 @@
 --   m.filled  the least that it holds now, without unfinished copies. It aborts moves in flight.
 --   m.bytes   the least that stays on it for good. It decides whether partitions must leave.
 
+local causes = require "engine.causes"
+local drafts = require "engine.drafts"
 local model = require "engine.model"
+local needs = require "engine.needs"
+local objections = require "engine.objections"
+local obstacles = require "engine.obstacles"
+local outcome = require "engine.outcome"
+local search = require "engine.search"
 
 local disks = {}
 
-local MARGIN = 0.05    -- balancing stays this far below max_disk, so that growth does not move a partition back
-local HEADROOM = 0.005 -- every move leaves this much for growth since the last report and during the copy
-local LATE_S = 195     -- for this long after a move, the current report may have been measured before it
-local NO_LEDGER = { arrived = 0, doubtful = 0, freeing = 0, grown = 0, capacity = 0 }
+---The moves in flight to and from one member, in bytes.
+---@class engine.Traffic
+---@field incoming number
+---@field copied number
+---@field untracked number the incoming moves whose progress is unknown
+---@field shift number undoes the survey, which counts a move at its target
+
+local MARGIN = 0.05    -- Balancing stays this far below max_disk, so that growth does not move a partition back.
+local HEADROOM = 0.005 -- Every move leaves this much for growth since the last report and during the copy.
+local LATE_S = 195     -- For this long after a move, the current report may have been measured before it.
+local NO_LEDGER = { arrived = 0, doubtful = 0, freeing = 0, grown = 0, capacity = 0, bytes = 0, reports = 0 }
 local NO_TRAFFIC = { incoming = 0, copied = 0, untracked = 0, shift = 0 }
 
--- Returns how much of a move has been copied, or nil if that is unknown. A target that does not know the total reports
--- what it has so far as both numbers.
-local function copied(p)
-  local progress, stats = p.record.progress, p.record.stats
+-- ---- the estimates ----
+
+---Returns how much of a move has been copied, or nil if that is unknown. A target that does not know the total reports
+---what it has so far as both numbers.
+---@type fun(p: engine.Partition): number?
+local function count_copied(p)
+  local progress = p.record.progress
+  local stats = p.record.stats
   if not progress then
     return nil
   elseif progress.copied_bytes < progress.total_bytes then
     return p.bytes * (progress.copied_bytes / progress.total_bytes) -- A product of two sizes would overflow.
+  elseif progress.phase == "frozen" or progress.copied_bytes >= (stats and stats.bytes or math.huge) then
+    return p.bytes
   end
-  local is_complete = progress.phase == "frozen" or progress.copied_bytes >= (stats and stats.bytes or math.huge)
-  return is_complete and p.bytes or nil
+  return nil
 end
 
--- Sums the moves in flight by member id. `shift` undoes the survey, which counts a move at its target.
+---Returns the traffic by member id.
+---@type fun(plan: engine.Plan): table<string, engine.Traffic>
 local function read_traffic(plan)
   local traffic = {}
-  local function of(id)
+  ---@type fun(id: string): engine.Traffic
+  local function traffic_of(id)
     traffic[id] = traffic[id] or { incoming = 0, copied = 0, untracked = 0, shift = 0 }
     return traffic[id]
   end
-  local function add(a, from, to)
-    local p, size, t = model.partition(plan, a.topic, a.partition, a), a.stats and a.stats.bytes or 0, of(to)
-    local done = copied(p)
-    t.incoming, t.shift = t.incoming + p.bytes, t.shift - size
-    t.copied, t.untracked = t.copied + (done or 0), t.untracked + (done and 0 or p.bytes)
-    if from then
-      of(from).shift = of(from).shift + size
+  ---@type fun(a: engine.Assignment, from_id: string?, to_id: string)
+  local function add(a, from_id, to_id)
+    local p = model.partition(plan, a.topic, a.partition, a)
+    local reported_size = a.stats and a.stats.bytes or 0
+    local copied = count_copied(p)
+    local target = traffic_of(to_id)
+    target.incoming = target.incoming + p.bytes
+    target.shift = target.shift - reported_size
+    if copied then
+      target.copied = target.copied + copied
+    else
+      target.untracked = target.untracked + p.bytes
+    end
+    if from_id then
+      local source = traffic_of(from_id)
+      source.shift = source.shift + reported_size
     end
   end
   for _, a in ipairs(plan.cluster:moves()) do
@@ -60,7 +90,8 @@ local function read_traffic(plan)
   return traffic
 end
 
--- `held` is the size of the member's complete replicas, as their leaders report it.
+---`held` is the size of the member's complete replicas, as their leaders report it.
+---@type fun(m: engine.Member, ledger: engine.Ledger, traffic: engine.Traffic, held: number)
 local function estimate(m, ledger, traffic, held)
   local most = m.bytes + ledger.arrived
   local counted_twice = traffic.copied + math.min(ledger.grown, traffic.untracked + ledger.arrived)
@@ -74,21 +105,51 @@ end
 ---Sets the three estimates of each member whose disk is known. Call it before the moves in flight are reviewed.
 ---@type fun(plan: engine.Plan)
 function disks.read(plan)
-  local known, used, replicas = {}, 0, 0
+  local known = {}
+  local used = 0.0
+  local replicas = 0
   for _, m in ipairs(plan.members) do
     if m.bytes then
-      used, replicas = used + m.bytes, replicas + m.singles + m.replicas
-    elseif m.unreported and m.ledger and m.ledger.capacity > 0 then
-      m.bytes, m.capacity = m.ledger.bytes, m.ledger.capacity -- An expired report still limits a last resort.
+      used = used + m.bytes
+      replicas = replicas + m.singles + m.replicas
+    elseif m.unreported and m.ledger and m.ledger.capacity > 0 then -- An expired report still limits a last resort.
+      m.bytes = m.ledger.bytes
+      m.capacity = m.ledger.capacity
     end
-    known[#known + 1] = m.bytes and (m.capacity or 0) > 0 and m or nil
+    if m.bytes and (m.capacity or 0) > 0 then
+      known[#known + 1] = m
+    end
   end
-  plan.bytes_per_replica = replicas > 0 and used / replicas
-  local traffic = known[1] and read_traffic(plan)
+  if replicas > 0 then
+    plan.bytes_per_replica = used / replicas
+  end
+  if not known[1] then
+    return
+  end
+  local traffic_by_id = read_traffic(plan)
   for _, m in ipairs(known) do
-    local t = traffic[m.id] or NO_TRAFFIC
-    estimate(m, m.ledger or NO_LEDGER, t, (plan.has_load and model.totals(plan).members[m.index].bytes or 0) + t.shift)
+    local traffic = traffic_by_id[m.id] or NO_TRAFFIC
+    local surveyed = plan.has_load and model.totals(plan).members[m.index].bytes or 0
+    estimate(m, m.ledger or NO_LEDGER, traffic, surveyed + traffic.shift)
   end
+end
+
+---@type fun(plan: engine.Plan, m: engine.Member): boolean
+local function has_unsized_arrival(plan, m)
+  if not m.peak or plan.cluster:loads(m.id, "bytes").reported >= m.singles + m.replicas then
+    return false
+  end
+  for _, entry in ipairs(plan.cluster:holdings(m.id)) do
+    for _, number in ipairs(entry) do
+      ---@type engine.Assignment
+      local a = plan.cluster:assignment(entry.topic, number)
+      local is_sized = a.stats and a.stats.bytes or a.last_bytes
+      if not is_sized and plan.now - (a.moved_at or 0) < LATE_S then
+        return true
+      end
+    end
+  end
+  return false
 end
 
 ---Returns a member whose report may lack a recent arrival that no ledger has either, because this Raft leader has not
@@ -97,89 +158,108 @@ end
 function disks.find_unsized_arrival(plan)
   local is_possible = plan.cluster.leader_for_s < LATE_S and not plan.is_large and plan.has_load
     and plan.survey.mean_bytes > 0 and plan.now - plan.survey.moved_at < LATE_S
-  for _, m in ipairs(is_possible and plan.eligible or {}) do
-    local has_unsized = m.peak and plan.cluster:loads(m.id, "bytes").reported < m.singles + m.replicas
-    for _, entry in ipairs(has_unsized and plan.cluster:holdings(m.id) or {}) do
-      for _, number in ipairs(entry) do
-        local a = plan.cluster:assignment(entry.topic, number)
-        if not (a.stats and a.stats.bytes or a.last_bytes) and plan.now - (a.moved_at or 0) < LATE_S then
-          return m
-        end
+  if is_possible then
+    for _, m in ipairs(plan.eligible) do
+      if has_unsized_arrival(plan, m) then
+        return m
       end
     end
   end
+  return nil
 end
 
----Returns true if a move restores redundancy that was lost, which alone may fill a disk beyond max_disk. A replica that
----the topic's higher count asks for was never there.
----@type fun(p: engine.Partition, from: engine.Member?): boolean
-function disks.is_repair(p, from)
-  return not (from and from.alive or not from and p.record.raised)
-end
+-- ---- the goal ----
 
+---@type fun(m: engine.Member, bytes: number, fraction: number): boolean?
 local function exceeds(m, bytes, fraction)
   return m.bytes and m.capacity and m.capacity > 0 and m.bytes + bytes > m.capacity * fraction
 end
 
+---@type engine.ReplicaHook
 local function forbids(plan, p, to)
   if not to.capacity then
     return false
   elseif exceeds(to, p.bytes, plan.options.max_disk) then
     return true
   elseif to.peak and to.peak + p.bytes > to.capacity * (plan.options.max_disk - HEADROOM) then
-    plan.settling = plan.settling or to.is_settling and to.id
+    if to.is_settling then
+      outcome.await_disk(plan, to)
+    end
     return true
   end
+  return false
 end
 
+---@type fun(plan: engine.Plan, p: engine.Partition, _: any, to: engine.Member, back: engine.Partition?): any
 local function accepts(plan, p, _, to, back)
   local growth = p.bytes - (back and back.bytes or 0)
   return back and growth <= 0 or not exceeds(to, growth, plan.options.max_disk - MARGIN)
 end
 
--- The moves that are reviewed first keep their space.
+---The moves that are reviewed first keep their space.
+---@type fun(plan: engine.Plan, p: engine.Partition, from: engine.Member?, to: engine.Member): string?
 local function aborts(plan, p, from, to)
   if not to.filled then
     return nil
   end
   local fraction = (to.filled + p.bytes) / to.capacity
-  if fraction > (disks.is_repair(p, from) and model.DISK_FULL or plan.options.max_disk)
-    and (copied(p) or 0) < p.bytes then
+  local limit = causes.restores_redundancy(p, from) and objections.DISK_FULL or plan.options.max_disk
+  if fraction > limit and (count_copied(p) or 0) < p.bytes then
     return ("the disk of %s would be %.0f%% full"):format(to.id, 100 * fraction)
   end
   to.filled = to.filled + p.bytes
+  return nil
 end
 
--- Moves partitions off each full member until it is no longer full, those of at least its average size first.
-local function relieve(plan)
-  local drafts, list, limit = require "engine.drafts", {}, plan.options.max_disk
-  local function is_full(m) return not m.unreported and exceeds(m, 0, limit) end
-  for m in model.rotate(plan, plan.eligible) do
-    if is_full(m) then
-      local reason = ("the disk of %s is %.0f%% full"):format(m.id, 100 * m.bytes / m.capacity)
-      local count = m.singles + m.replicas
-      for _, least in ipairs{ plan.options.metric == "bytes" and math.max(1, m.load / math.max(1, count)) or 1, 1 } do
-        drafts.each_held(plan, list, m, function(p)
-          if is_full(m) and (p.stats.bytes or 0) >= least then
-            drafts.add(plan, list, p, m, reason)
-          end
-          return not is_full(m)
-        end)
-      end
-      if is_full(m) then
-        model.note(plan, m.singles + m.replicas > 0 and "partitions without a reported size" or "other data",
-          "%s", reason)
-      end
-    end
-    plan.settling = plan.settling or m.is_settling and m.filled > m.capacity * limit and m.id
+---@type fun(plan: engine.Plan, m: engine.Member): boolean?
+local function is_full(plan, m)
+  return not m.unreported and exceeds(m, 0, plan.options.max_disk)
+end
+
+---Lists needs until the member is no longer full, for the partitions of at least its average size first.
+---@type fun(plan: engine.Plan, queue: engine.Queue, m: engine.Member)
+local function list_needs(plan, queue, m)
+  local reason = ("the disk of %s is %.0f%% full"):format(m.id, 100 * m.bytes / m.capacity)
+  local average_bytes = 1.0
+  if plan.options.metric == "bytes" then
+    average_bytes = math.max(1, m.load / math.max(1, m.singles + m.replicas))
   end
-  drafts.commit(plan, list)
+  for _, least_bytes in ipairs{ average_bytes, 1 } do
+    needs.each_held(plan, queue, m, function(p)
+      if is_full(plan, m) and (p.stats.bytes or 0) >= least_bytes then
+        drafts.add(plan, queue, needs.new(p, m, plan.cause, reason))
+      end
+      return not is_full(plan, m)
+    end)
+  end
+  if is_full(plan, m) then
+    outcome.note(plan, m.singles + m.replicas > 0 and obstacles.UNSIZED or obstacles.OTHER_DATA, "%s", reason)
+  end
+end
+
+---@type engine.Search
+local function relieve(plan)
+  local queue = needs.new_queue(plan)
+  for m in search.rotate(plan, plan.eligible) do
+    if is_full(plan, m) then
+      list_needs(plan, queue, m)
+    end
+    if m.is_settling and m.filled > m.capacity * plan.options.max_disk then
+      outcome.await_disk(plan, m)
+    end
+  end
+  drafts.commit(plan, queue)
 end
 
 ---Completes the goal that has `balances = "disks"`.
 ---@type fun(plan: engine.Plan, goal: engine.Goal)
 function disks.disks(_, goal)
-  goal.soft, goal.forbids, goal.accepts, goal.aborts, goal.plan = true, forbids, accepts, aborts, relieve
+  goal.cause = "full_disk"
+  goal.soft = true
+  goal.forbids = forbids
+  goal.accepts = accepts
+  goal.aborts = aborts
+  goal.plan = relieve
 end
 
 return disks

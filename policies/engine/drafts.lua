@@ -1,37 +1,55 @@
 --!veena 2
--- Finds targets for replicas that have to move or are missing.
+-- Finds a target for each need of a queue, and then admits as many of these drafts as there are slots.
 --
--- Targets are drafted for more replicas than there are move slots, and then levelled. Without that, the last replicas
--- of a drain often have only loaded members left to choose from, and a second move follows.
+-- The target is the member that the goals find cheapest, and among those the emptiest one. Targets are drafted for
+-- more replicas than there are move slots, and then levelled. Without that, the last replicas of a drain often have
+-- only loaded members left to choose from, and a second move follows.
 
-local disks = require "engine.disks"
+local budget = require "engine.budget"
+local causes = require "engine.causes"
+local changes = require "engine.changes"
 local fleet = require "engine.fleet"
-local flight = require "engine.flight"
 local model = require "engine.model"
+local needs = require "engine.needs"
+local objections = require "engine.objections"
+local obstacles = require "engine.obstacles"
+local outcome = require "engine.outcome"
+local slots = require "engine.slots"
 
 local drafts = {}
 
-drafts.NO_TARGET = "too few members"
+---@class engine.Draft
+---@field need engine.Need
+---@field first engine.Member the target that was chosen first, and at which the model counts the replica
+---@field member engine.Member the target after levelling
+---@field choices engine.Member[] the targets that levelling may use without crowding the topic
+---@field all_choices engine.Member[] the same with those that do crowd it
 
-local LOOKAHEAD = 24 -- drafts beyond the free slots
-local CHOICES = 12   -- equally good targets to compare for each replica
-local SAMPLE = 300   -- replicas to check in the dry run of a drain that has over three times as many
-local BESIDE = 1e6   -- score of a target that holds the partition's parent or child
+---@class engine.TargetRanking
+---@field members engine.Member[]
+---@field less fun(a: engine.Member, b: engine.Member): boolean
 
----@type fun(plan: engine.Plan, list: table): boolean
-function drafts.wants_more(plan, list)
-  return plan.work > 0 and #list < plan.slots + (list.lookahead or LOOKAHEAD)
-end
+local CHOICES = 12 -- equally good targets to compare for each replica
+local BESIDE = 1e6 -- the score of a target that holds the partition's parent or child
+
+local charge = budget.charge
 
 ---Returns the member's load if it received one more partition like `p`.
 ---@type fun(p: engine.Partition, m: engine.Member): number
 local function fill(p, m)
-  return p.load > 0 and (m.load + p.load) / m.size or (m[p.counter] + 1) / m.weight
+  if p.load > 0 then
+    return (m.load + p.load) / m.size
+  end
+  return (m[p.counter] + 1) / m.weight
 end
 
--- Counting a topic's replicas reads its partitions, so it stops when work is short.
+---Counting a topic's replicas reads its partitions, so it stops when work is short.
+---@type fun(plan: engine.Plan, p: engine.Partition, m: engine.Member): number
 local function topic_fill(plan, p, m)
-  return plan.work > model.WORK / 2 and (model.count(plan, m, p.topic) + 0.5) / m.weight or 0
+  if plan.budget.work <= budget.RESERVE then
+    return 0
+  end
+  return (model.count(plan, m, p.topic) + 0.5) / m.weight
 end
 
 ---Returns how much the member has, in all and of the partition's topic. The fullest one should give up a replica.
@@ -40,48 +58,65 @@ function drafts.fullness(plan, p, m)
   return fill(p, m) + topic_fill(plan, p, m)
 end
 
--- Returns the possible targets in ascending order of `fill`.
-local function ranking(plan, list, p)
-  local key = p.load > 0 and "load" or p.counter
-  if not list[key] then
-    local targets = list.targets or plan.eligible
-    local sorted = table.move(targets, 1, #targets, 1, {})
-    function sorted.less(a, b)
-      local x, y = fill(p, a), fill(p, b)
+-- ---- the search for a target ----
+
+---Returns the queue's targets in ascending order of `fill`.
+---@type fun(plan: engine.Plan, queue: engine.Queue, p: engine.Partition): engine.TargetRanking
+local function rank_targets(plan, queue, p)
+  local measure = p.load > 0 and "load" or p.counter
+  if not queue.rankings[measure] then
+    ---@type fun(a: engine.Member, b: engine.Member): boolean
+    local function less(a, b)
+      local x = fill(p, a)
+      local y = fill(p, b)
       return x < y or x == y and a.index < b.index
     end
-    table.sort(sorted, sorted.less)
-    model.charge(plan, 300 * #sorted)
-    list[key] = sorted
+    local members = table.move(queue.targets, 1, #queue.targets, 1, {})
+    table.sort(members, less)
+    charge(plan.budget, 300 * #members)
+    queue.rankings[measure] = { members = members, less = less }
   end
-  return list[key]
+  return queue.rankings[measure]
 end
 
--- After a stalled move, only another target can show which of the two members is at fault.
-local function has_stalled(plan, p, m)
-  local skips = plan.goal.urgent and not p.waives_stalls and p.leader and m.stalled_from == p.leader.id
-  p.met_stall = p.met_stall or skips
-  return skips
+---After a stalled move, only another target can show which of the two members is at fault.
+---@type fun(need: engine.Need, m: engine.Member): boolean?
+local function avoids_stall(need, m)
+  local leader = need.p.leader
+  return need.cause.is_urgent and leader and m.stalled_from == leader.id and not objections.is_waived(need, "stalls")
 end
 
--- Returns the least loaded of the cheapest targets, and the obstacle in case there is none.
-local function list_targets(plan, members, p, from, present)
-  local targets, obstacle, cost = {}, nil, plan.goal.cost
-  local costly = {} -- by site, the pool in which the site has been ruled out
+---Returns the least loaded of the cheapest targets, and the obstacle in case there is none.
+---@type fun(plan: engine.Plan, members: engine.Member[], need: engine.Need): engine.Member[], engine.Obstacle
+local function list_targets(plan, members, need)
+  local p = need.p
+  local from = need.from
+  local present_cost = need.present_cost
+  local account = plan.budget
   local is_by_site = #plan.costs == 1 and plan.costs[1].is_site
+  local costly = {} -- by site, the pool in which the site has been ruled out
+  local targets = {}
+  local obstacle
   for i = 1, #members do
     local m = members[i]
-    if costly[m.site] ~= m.pool and (m.eligible or p.may_wait) and not model.holds(p, m)
-      and not (m.stalled_from and has_stalled(plan, p, m)) then
-      plan.work = plan.work - 250
-      local order = present and cost(plan, p, m, from) >= present and 1
-        or targets[1] and model.compare(plan, "cost", p, m, targets[1], from) or -1
+    if costly[m.site] ~= m.pool and (m.eligible or need.awaited) and not model.holds(p, m)
+      and not (m.stalled_from and avoids_stall(need, m)) then
+      charge(account, 250)
+      local order = -1.0 -- how the member compares with the targets so far
+      if present_cost and plan.goal.cost(plan, p, m, from) >= present_cost then
+        order = 1
+      elseif targets[1] then
+        order = model.compare(plan, "cost", p, m, targets[1], from)
+      end
       if order < 0 or order == 0 and #targets < CHOICES then
-        local objection = model.objection(plan, p, from, m)
-        obstacle = objection ~= "constraints" and objection or obstacle or objection
+        local objection = objections.to_move(plan, p, from, m, nil, need)
         if not objection then
-          targets = order < 0 and {} or targets
+          if order < 0 then
+            targets = {}
+          end
           targets[#targets + 1] = m
+        elseif not obstacle or objection ~= obstacles.CONSTRAINTS then -- A member of another pool explains the least.
+          obstacle = objection
         end
       elseif m.site and is_by_site then
         costly[m.site] = m.pool
@@ -91,171 +126,215 @@ local function list_targets(plan, members, p, from, present)
       end
     end
   end
-  model.charge(plan, 12 * #members)
-  return targets, obstacle or drafts.NO_TARGET
+  charge(account, 12 * #members)
+  return targets, obstacle or obstacles.NO_TARGET
 end
 
--- Widens the choice for an urgent move that has found no target. Returns false if nothing more may be given up. A known
--- disk is preferred to an unknown one.
-local function relax(plan, p, from)
-  if p.met_old_version and not p.waives_versions then
-    p.waives_versions = true
-  elseif p.met_stall and not p.waives_stalls then
-    p.waives_stalls = true
-  elseif not plan.goal.urgent or p.met_soft_rule and not disks.is_repair(p, from) then
-    return false
-  elseif p.met_soft_rule and not p.waives_soft_rules then
-    p.waives_soft_rules = true
-  elseif p.met_unreported and not p.waives_reports then
-    p.waives_reports = true
-  else
-    return false
-  end
-  return true
-end
-
--- Returns the best of the targets, and those that fleet.level may use instead without crowding the topic. Their
--- field `all` also has those that do crowd it.
-local function choose_target(plan, p, targets)
-  local best, best_score, scores, least, choices = nil, math.huge, {}, math.huge, { all = {} }
-  local slack = p.load == 0 and p.record.replicas and 1 or 0
-  for i, m in ipairs(targets) do
-    if m.responsive or not p.record.replicas or p.may_wait and m.is_awaited then
-      scores[i] = topic_fill(plan, p, m) + ((m.has_zero_weight or model.is_beside_relative(plan, p, m)) and BESIDE or 0)
-      least = math.min(least, scores[i])
-      if not best or scores[i] < BESIDE and best_score >= BESIDE
-        or scores[i] < best_score and fill(p, m) <= fill(p, targets[1]) + slack then
-        best, best_score = m, scores[i]
+---Chooses the target that has the fewest replicas of the topic, unless that is fuller than the emptiest one. Returns
+---nil if all are silent.
+---@type fun(plan: engine.Plan, need: engine.Need, targets: engine.Member[]): engine.Draft?
+local function choose_target(plan, need, targets)
+  local p = need.p
+  local is_replicated = p.record.replicas ~= nil
+  local slack = p.load == 0 and is_replicated and 1 or 0
+  local scores = {}
+  local least = math.huge
+  local best_score = math.huge
+  local best
+  for i = 1, #targets do
+    local m = targets[i]
+    if m.responsive or not is_replicated or need.awaited and need.awaited[m] then
+      local score = topic_fill(plan, p, m)
+      if m.has_zero_weight or model.is_beside_relative(plan, p, m) then
+        score = score + BESIDE
       end
-    end
-  end
-  for i, m in ipairs(targets) do
-    choices[#choices + 1] = scores[i] and scores[i] <= least + 1 and m or nil
-    choices.all[#choices.all + 1] = scores[i] and scores[i] < BESIDE and m or nil
-  end
-  return best, choices
-end
-
----Drafts the move of the replica on `from`, or without `from` an additional replica. With `present`, the target must
----cost the current goal less than that. Returns the obstacle, or else nil and the target.
----@type fun(plan: engine.Plan, list: table, p: table, from: table?, reason: string, present: number?): string?, table?
-function drafts.add(plan, list, p, from, reason, present)
-  local obstacle, best, choices = model.immovable(plan, p, from), nil, nil
-  model.charge(plan, 50)
-  if not obstacle then
-    local targets, why
-    repeat
-      targets, why = list_targets(plan, ranking(plan, list, p), p, from, present)
-    until targets[1] or not relax(plan, p, from)
-    best, choices = choose_target(plan, p, targets)
-    obstacle = targets[1] and "silent members" or why
-    if not best and list.last_resort then
-      p.waives_versions = true -- `relax` has not seen these members, and they may be older too.
-      best, obstacle = list.last_resort(plan, p, from, obstacle)
+      scores[i] = score
+      if score < least then
+        least = score
+      end
+      if not best or score < BESIDE and best_score >= BESIDE
+        or score < best_score and fill(p, m) <= fill(p, targets[1]) + slack then
+        best = m
+        best_score = score
+      end
     end
   end
   if not best then
-    if obstacle ~= drafts.NO_TARGET or not present or plan.goal.problem then -- A mere preference is then at its best.
-      model.note(plan, obstacle --[[@as string]], "%s/%d: %s", p.topic, p.partition, reason)
+    return nil
+  end
+  local choices = {}
+  local all_choices = {}
+  for i = 1, #targets do
+    local score = scores[i]
+    if score and score <= least + 1 then
+      choices[#choices + 1] = targets[i]
+    end
+    if score and score < BESIDE then
+      all_choices[#all_choices + 1] = targets[i]
+    end
+  end
+  return { need = need, first = best, member = best, choices = choices, all_choices = all_choices }
+end
+
+---A missing replica may go to a member that is flapping, or to which a move has stalled. A draining member may take
+---the replica of one whose drain comes earlier, since otherwise neither drain could finish.
+---@param plan engine.Plan
+---@param queue engine.Queue
+---@param need engine.Need
+---@param obstacle engine.Obstacle what has ruled out the regular targets
+---@return engine.Member? target
+---@return engine.Obstacle obstacle
+local function find_last_resort(plan, queue, need, obstacle)
+  local p = need.p
+  ---@type fun(m: engine.Member): boolean
+  local function fits(m)
+    return m.responsive and not model.holds(p, m) and not objections.to_move(plan, p, need.from, m, nil, need)
+  end
+  need.waived.old_versions = true -- The search has not seen these members, and they may be older too.
+  charge(plan.budget, 5 * #plan.members)
+  for _, m in ipairs(plan.members) do
+    if m.last_resort and fits(m) then
+      if need.from then
+        return nil, obstacles.AVOIDED
+      end
+      return m, obstacle
+    end
+  end
+  if obstacle == obstacles.NO_TARGET and p.record.replicas and need.from and queue.drains then
+    return require("engine.drains").find_relief(plan, queue.drains, need.from, fits), obstacle
+  end
+  return nil, obstacle
+end
+
+---Returns the draft, or else nil and the obstacle.
+---@type fun(plan: engine.Plan, queue: engine.Queue, need: engine.Need): engine.Draft?, engine.Obstacle?
+local function find_target(plan, queue, need)
+  local members = rank_targets(plan, queue, need.p).members
+  local targets, obstacle = list_targets(plan, members, need)
+  while not targets[1] and objections.waive_next(need) do
+    targets, obstacle = list_targets(plan, members, need)
+  end
+  if targets[1] then
+    local draft = choose_target(plan, need, targets)
+    if draft then
+      return draft
+    end
+    obstacle = obstacles.SILENT
+  end
+  if not need.cause.has_last_resort then
+    return nil, obstacle
+  end
+  local target, last_obstacle = find_last_resort(plan, queue, need, obstacle)
+  if not target then
+    return nil, last_obstacle
+  end
+  return { need = need, first = target, member = target, choices = {}, all_choices = {} }
+end
+
+---@type fun(ranking: engine.TargetRanking, m: engine.Member?)
+local function rank_again(ranking, m)
+  if m and not m.draining and fleet.remove(ranking.members, m) then
+    fleet.insert(ranking.members, m, ranking.less)
+  end
+end
+
+---Drafts a move for the need, and counts it in the model. Returns the obstacle, or else nil and the target.
+---@type fun(plan: engine.Plan, queue: engine.Queue, need: engine.Need): engine.Obstacle?, engine.Member?
+function drafts.add(plan, queue, need)
+  local p = need.p
+  local obstacle = objections.immovable(plan, p, need.from, need)
+  local draft
+  charge(plan.budget, 50)
+  if not obstacle then
+    draft, obstacle = find_target(plan, queue, need)
+  end
+  if not draft then
+    ---@cast obstacle engine.Obstacle
+    local is_mere_preference = need.present_cost and not plan.goal.problem
+    if not (is_mere_preference and obstacle == obstacles.NO_TARGET) then -- A preference is then at its best.
+      outcome.note(plan, obstacle, "%s/%d: %s", p.topic, p.partition, need.reason)
     end
     return obstacle
   end
-  local members = ranking(plan, list, p)
+  local ranking = rank_targets(plan, queue, p)
   p.busy = true
-  model.shift(p, from, best)
-  for _, m in ipairs{ best, from } do
-    if (m.eligible or m.is_awaited) and fleet.remove(members, m) then
-      fleet.insert(members, m, members.less)
-    end
-  end
-  list[#list + 1] = { p = p, from = from, first = best, member = best, choices = choices, reason = reason }
-  return nil, best
+  model.shift(p, need.from, draft.first)
+  rank_again(ranking, draft.first)
+  rank_again(ranking, need.from)
+  queue.drafts[#queue.drafts + 1] = draft
+  queue.need_of[p] = need
+  return nil, draft.first
 end
 
--- Levelling treats the choices as independent, which a hook need not do.
-local function level(plan, list)
-  local by_counter = { singles = {}, replicas = {} }
-  for i = math.max(1, #list - 4 * LOOKAHEAD), plan.followers and 0 or #list do
-    if list[i].p.load == 0 then
-      table.insert(by_counter[list[i].p.counter], list[i])
+-- ---- admitting the drafts ----
+
+---Evens out the counts by revising the last drafts: first without crowding a topic, and then with all choices.
+---Partitions that have a load were ranked by that instead.
+---@type fun(list: engine.Draft[], counter: "singles"|"replicas")
+local function level(list, counter)
+  local items = {}
+  for i = math.max(1, #list - 4 * needs.LOOKAHEAD), #list do
+    local p = list[i].need.p
+    if p.load == 0 and p.counter == counter then
+      items[#items + 1] = list[i]
     end
   end
-  for counter, items in pairs(by_counter) do
-    fleet.level(items, counter)
-    for _, d in ipairs(items) do
-      d.choices = d.choices.all
-    end
-    fleet.level(items, counter)
+  if not items[1] then
+    return
+  end
+  fleet.level(items, counter)
+  for _, draft in ipairs(items) do
+    draft.choices = draft.all_choices
+  end
+  fleet.level(items, counter)
+end
+
+---Takes a draft out of the model. Levelling has changed only the counters.
+---@type fun(draft: engine.Draft)
+local function withdraw(draft)
+  local p = draft.need.p
+  local counter = p.counter
+  draft.member[counter] = draft.member[counter] - 1
+  draft.first[counter] = draft.first[counter] + 1
+  model.shift(p, draft.first, draft.need.from)
+  p.busy = false
+end
+
+---The draft is checked again, because levelling may have changed its target, and not all earlier drafts have started.
+---@type fun(plan: engine.Plan, queue: engine.Queue, draft: engine.Draft)
+local function admit(plan, queue, draft)
+  local need = draft.need
+  local to = draft.member
+  if need.awaited and need.awaited[to] then
+    require("engine.drains").wait_for(plan, queue.drains, need.from, to)
+    return
+  end
+  local has_slot = slots.free(plan) > 0
+  local may_displace = plan.slots.optional[1] and causes.may_displace(need.from)
+  if not (has_slot or may_displace) or objections.immovable(plan, need.p, need.from, need)
+    or objections.to_move(plan, need.p, need.from, to, nil, need) then
+    return
+  end
+  local move = { p = need.p, from = need.from, to = to, reason = need.reason }
+  local has_displaced = may_displace and changes.displace(plan, move)
+  if has_slot and not has_displaced then
+    changes.move(plan, move, need.cause, queue.need_of)
   end
 end
 
----Levels the drafts, and plans as many of them as there are slots. Those whose target is awaited go to `list.wait`.
----@type fun(plan: engine.Plan, list: table)
-function drafts.commit(plan, list)
-  level(plan, list)
-  for _, d in ipairs(list) do
-    local counter = d.p.counter
-    d.member[counter] = d.member[counter] - 1
-    d.first[counter] = d.first[counter] + 1
-    model.shift(d.p, d.first, d.from)
-    d.p.busy = false
+---Levels the drafts, and admits them in their order.
+---@type fun(plan: engine.Plan, queue: engine.Queue)
+function drafts.commit(plan, queue)
+  local list = queue.drafts
+  if not plan.groups then -- Levelling treats the choices as independent, which those of partners are not.
+    level(list, "replicas")
+    level(list, "singles")
   end
-  for _, d in ipairs(list) do
-    local may_displace = not (d.from and d.from.alive) and plan.optional[1]
-    if d.p.may_wait and d.member.is_awaited then
-      list.wait(plan, d.from, d.member)
-    elseif (plan.slots > 0 or may_displace) and not model.immovable(plan, d.p, d.from)
-      and not model.objection(plan, d.p, d.from, d.member) then
-      local needs_slot = may_displace and (plan.slots <= 0 or model.saturated(plan, d.p, d.member))
-      if not (needs_slot and flight.displace(plan, d.p, d.member)) and plan.slots > 0 then
-        model.move(plan, d.p, d.from, d.member, d.reason)
-      end
-    end
+  for i = 1, #list do
+    withdraw(list[i])
   end
-end
-
--- A hook that fails for one partition usually fails for its whole topic, which must not use up the work of the others.
--- Each pass starts elsewhere in the topic, so the partitions that are skipped get their turn.
-local function should_skip_topic(plan, p)
-  return p.errors and not p.busy and plan.work < model.WORK * 0.75
-end
-
----Calls `visit` for the member's partitions until it returns true or there are enough drafts.
----@type fun(plan: engine.Plan, list: table, m: engine.Member, visit: fun(p: engine.Partition): any)
-function drafts.each_held(plan, list, m, visit)
-  model.each_slice(plan, function()
-    local holdings = drafts.wants_more(plan, list) and model.holdings(plan, m) or {}
-    for entry in model.rotate(plan, holdings) do
-      -- Most obstacles concern a whole topic, so a sample is spread over the topics.
-      local quota = m.is_trial and m.singles + m.replicas > 3 * SAMPLE and SAMPLE // #holdings or math.huge
-      for number in model.rotate(plan, (m.alive or entry.replicated) and entry or {}) do
-        local p = drafts.wants_more(plan, list) and model.partition(plan, entry.topic, number)
-        if not p or visit(p) then
-          return true
-        end
-        quota = quota - 1
-        if quota <= 0 or should_skip_topic(plan, p) then
-          break
-        end
-      end
-    end
-    return not drafts.wants_more(plan, list)
-  end)
-end
-
----Calls `visit` for the partitions in `listed` until there are enough drafts.
----@type fun(plan: engine.Plan, list: table, listed: table[], visit: fun(p: engine.Partition))
-function drafts.each_listed(plan, list, listed, visit)
-  local is_skipped = {}
-  for at in model.rotate(plan, listed) do
-    if not drafts.wants_more(plan, list) then
-      return
-    end
-    local p = not is_skipped[at.topic] and model.find(plan, at.topic, at.partition)
-    if p then
-      visit(p)
-      is_skipped[at.topic] = should_skip_topic(plan, p)
-    end
+  for i = 1, #list do
+    admit(plan, queue, list[i])
   end
 end
 

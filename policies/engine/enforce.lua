@@ -1,115 +1,165 @@
 --!veena 2
 -- Corrects the partitions that break a goal's `forbids`, or that have a lower `cost` or `leader_cost` elsewhere.
 
+local budget = require "engine.budget"
+local changes = require "engine.changes"
 local drafts = require "engine.drafts"
 local model = require "engine.model"
+local needs = require "engine.needs"
+local obstacles = require "engine.obstacles"
+local outcome = require "engine.outcome"
+local search = require "engine.search"
+local slots = require "engine.slots"
 local successor = require "engine.successor"
 
 local enforce = {}
 
--- Returns lists of the partitions for which the current goal's `hook` may not be met, the most urgent list first.
+---What the current goal has against replicas.
+---@class engine.Complaint
+---@field hook "forbids"|"cost"
+---@field cost fun(p: engine.Partition, m: engine.Member): number 0 for a replica that may stay
+---@field problem string the words that follow the member's id in a reason
+
+---@class engine.CostlyReplica
+---@field member engine.Member
+---@field cost number
+---@field fullness number
+
+---Returns lists of the partitions for which the current goal's `hook` may not be met, the most urgent list first.
+---@type fun(plan: engine.Plan, hook: string): engine.Sample[]
 local function list_suspects(plan, hook)
   local goal = plan.goal
-  if goal.suspects then
-    goal.listed = goal.listed or { goal.suspects(plan) }
-    return goal.listed
+  if not goal.suspects then
+    return require("engine.worklist").suspects(plan, goal, hook)
   end
-  return require("engine.worklist").suspects(plan, goal, hook)
+  goal.listed = goal.listed or { goal.suspects(plan) }
+  return goal.listed
 end
 
--- A dead member may return, so its replica is rebuilt only for a rule, and never during its maintenance. One that has
--- stopped cleanly is dead at once, but keeps its replicas until the liveness policy gives it up.
-local function can_leave(p, m, is_preference)
+---A dead member may return, so its replica is rebuilt only for a rule, and never during its maintenance. One that has
+---stopped cleanly is dead at once, but keeps its replicas until the liveness policy gives it up.
+---@type fun(p: engine.Partition, m: engine.Member, is_rule: boolean): boolean
+local function can_leave(p, m, is_rule)
   if m.alive then
     return not (p.degraded and m == p.leader)
   end
-  return not (is_preference or m.maintenance or m.awaits_verdict) and p.record.replicas ~= nil and m ~= p.leader
+  return is_rule and not (m.maintenance or m.awaits_verdict) and p.record.replicas ~= nil and m ~= p.leader
 end
 
--- Moves one replica of each suspect, starting with the costliest. `cost(p, m)` is 0 for one that may stay.
-local function correct(plan, cost, must_improve, problem)
-  local list, tries_all = {}, plan.goal.is_own
-  local function list_costly(p)
-    local costly = {}
-    for _, m in ipairs(p.members) do
-      local value = cost(p, m)
-      costly[#costly + 1] = value > 0 and { member = m, cost = value } or nil
+---@type fun(a: engine.CostlyReplica, b: engine.CostlyReplica): boolean
+local function is_fuller(a, b)
+  return a.fullness > b.fullness
+end
+
+---@type fun(a: engine.CostlyReplica, b: engine.CostlyReplica): boolean
+local function is_costlier(a, b)
+  return a.cost > b.cost or a.cost == b.cost and a.fullness > b.fullness
+end
+
+---Returns the replicas of the partition that should move and can, in the order in which to try them.
+---@type fun(plan: engine.Plan, p: engine.Partition, complaint: engine.Complaint): engine.CostlyReplica[]
+local function list_costly(plan, p, complaint)
+  local is_rule = complaint.hook == "forbids"
+  local costly = {}
+  for _, m in ipairs(p.members) do
+    local cost = complaint.cost(p, m)
+    if cost > 0 and can_leave(p, m, is_rule) then
+      table.insert(costly, 1, { member = m, cost = cost, fullness = drafts.fullness(plan, p, m) })
+    elseif cost > 0 and is_rule then
+      outcome.note(plan, obstacles.DEGRADED, "%s/%d: %s %s", p.topic, p.partition, m.id, complaint.problem)
     end
-    return costly
   end
-  local function draft_move(p)
-    local movable = {}
-    for _, item in ipairs(list_costly(p)) do
-      if can_leave(p, item.member, must_improve) then
-        item.fullness = drafts.fullness(plan, p, item.member)
-        table.insert(movable, 1, item)
-      elseif not must_improve then
-        model.note(plan, "degraded partitions", "%s/%d: %s %s", p.topic, p.partition, item.member.id, problem)
+  if costly[2] then
+    table.sort(costly, plan.goal.is_own and is_costlier or is_fuller)
+  end
+  return costly
+end
+
+---Moves one replica of each suspect. The replicas that a built-in goal complains of are alike, so if the first cannot
+---move, the others are not tried.
+---@type fun(plan: engine.Plan, complaint: engine.Complaint)
+local function correct(plan, complaint)
+  local queue = needs.new_queue(plan)
+  ---@type engine.Visitor
+  local function add(p)
+    for _, replica in ipairs(list_costly(plan, p, complaint)) do
+      local need = needs.new(p, replica.member, plan.cause, replica.member.id .. " " .. complaint.problem)
+      if complaint.hook == "cost" then
+        need.present_cost = replica.cost
       end
-    end
-    table.sort(movable, function(a, b)
-      return tries_all and a.cost > b.cost or (not tries_all or a.cost == b.cost) and a.fullness > b.fullness
-    end)
-    for _, item in ipairs(movable) do
-      local from = item.member
-      if not drafts.add(plan, list, p, from, from.id .. " " .. problem, must_improve and item.cost or nil)
-        or not tries_all then
+      local obstacle = drafts.add(plan, queue, need)
+      if not (obstacle and plan.goal.is_own) then
         return
       end
     end
   end
-  for _, suspects in ipairs(list_suspects(plan, must_improve and "cost" or "forbids")) do
-    drafts.each_listed(plan, list, suspects, draft_move)
+  for _, suspects in ipairs(list_suspects(plan, complaint.hook)) do
+    needs.each_listed(plan, queue, suspects, add)
   end
-  drafts.commit(plan, list)
+  drafts.commit(plan, queue)
 end
 
 ---Moves the replicas that the current goal forbids.
----@type fun(plan: engine.Plan)
+---@type engine.Search
 function enforce.rule(plan)
   local goal = plan.goal
-  correct(plan, function(p, m) return goal.forbids(plan, p, m, m) and 1 or 0 end, false,
-    goal.problem or ("is forbidden by the goal " .. goal.name))
+  correct(plan, {
+    hook = "forbids",
+    problem = goal.problem or ("is forbidden by the goal " .. goal.name),
+    cost = function(p, m) return goal.forbids(plan, p, m, m) and 1 or 0 end,
+  })
 end
 
 ---Moves replicas to members where the current goal's `cost` is lower.
----@type fun(plan: engine.Plan)
+---@type engine.Search
 function enforce.moves(plan)
   local goal = plan.goal
   local problem = goal.together and "lacks a partner partition of the goal " or "is a costly member for the goal "
-  correct(plan, function(p, m) return goal.cost(plan, p, m, m) end, true, goal.problem or (problem .. goal.name))
+  correct(plan, {
+    hook = "cost",
+    problem = goal.problem or (problem .. goal.name),
+    cost = function(p, m) return goal.cost(plan, p, m, m) end,
+  })
+end
+
+---@type fun(plan: engine.Plan, p: engine.Partition)
+local function transfer_to_cheaper(plan, p)
+  local goal = plan.goal
+  local present = p.leader and p.record.replicas and goal.leader_cost(plan, p, p.leader) or 0
+  if present <= 0 then
+    return
+  end
+  local obstacle
+  local to = successor.choose(plan, p, function(m)
+    if goal.leader_cost(plan, p, m) >= present then
+      return false
+    end
+    local objection = successor.why_fixed(p) or successor.objection(plan, p, m)
+    obstacle = objection or obstacle
+    return not objection
+  end)
+  budget.charge(plan.budget, 300)
+  local reason = ("%s %s"):format(p.leader.id, goal.problem or ("is a costly leader for the goal " .. goal.name))
+  if to then
+    changes.transfer(plan, p, to, reason)
+  elseif obstacle or goal.problem then
+    obstacle = obstacle or successor.why_fixed(p) or obstacles.NO_BETTER_REPLICA
+    outcome.note(plan, obstacle, "%s/%d: %s", p.topic, p.partition, reason)
+  end
 end
 
 ---Transfers leaderships to replicas where the current goal's `leader_cost` is lower.
----@type fun(plan: engine.Plan)
+---@type engine.Search
 function enforce.transfers(plan)
-  local goal = plan.goal
-  local function cost(p, m) return m and p.record.replicas and goal.leader_cost(plan, p, m) or 0 end
-  local function transfer(at)
-    local p = plan.slots > 0 and model.find(plan, at.topic, at.partition)
-    local present = p and cost(p, p.leader) or 0
-    if p and present > 0 then
-      local reason = ("%s %s"):format(p.leader.id, goal.problem or ("is a costly leader for the goal " .. goal.name))
-      local obstacle
-      local to = successor.choose(plan, p, function(m)
-        if cost(p, m) < present then
-          local objection = successor.why_fixed(p) or successor.objection(plan, p, m)
-          obstacle = objection or obstacle
-          return not objection
-        end
-      end)
-      model.charge(plan, 300)
-      if to then
-        model.transfer(plan, p, to, reason)
-      elseif obstacle or goal.problem then
-        model.note(plan, obstacle or successor.why_fixed(p) or "the lack of a better replica", "%s/%d: %s", p.topic,
-          p.partition, reason)
-      end
-    end
-  end
   for _, suspects in ipairs(list_suspects(plan, "leader_cost")) do
-    for at in model.rotate(plan, suspects) do
-      transfer(at)
+    for at in search.rotate(plan, suspects) do
+      if slots.free(plan) <= 0 then
+        return
+      end
+      local p = model.find(plan, at.topic, at.partition)
+      if p then
+        transfer_to_cheaper(plan, p)
+      end
     end
   end
 end

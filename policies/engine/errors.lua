@@ -6,10 +6,12 @@
 
 local model = require "engine.model"
 
+---@class engine.Errors
 local errors = {}
 
 local ANY_MEMBER = "*"
 
+---@type fun(plan: engine.Plan, message: string)
 local function report(plan, message)
   if not plan.first_error then
     plan.first_error = message
@@ -18,7 +20,7 @@ local function report(plan, message)
 end
 
 ---Records an error for a partition and a member. Without `m` it holds the partition, and without `p` nothing.
----@type fun(plan: engine.Plan, goal: engine.Goal, problem: string, p: table?, m: engine.Member?, hook: string?)
+---@type fun(plan: engine.Plan, goal: engine.Goal, problem: string, p: engine.Partition?, m: any, hook: string?)
 function errors.add(plan, goal, problem, p, m, hook)
   local message = ("the goal %s: %s"):format(goal.name, problem)
   report(plan, message)
@@ -54,6 +56,7 @@ function errors.of_goal(goal, p)
   return goal.held_topics and goal.held_topics[p.topic] or p.error_of and p.error_of[goal]
 end
 
+---@type fun(plan: engine.Plan, p: engine.Partition): string?
 local function find_for_topic(plan, p)
   local goals = plan.selective_goals
   for i = 1, #goals do

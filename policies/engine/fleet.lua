@@ -3,15 +3,16 @@
 
 local fleet = {}
 
----@class engine.Member: { [string]: any }
----@field id string
----@field index integer position in the order of ids
----@field site any failure domain; nil if the member is its own
----@field lacks_site boolean? most members have a site, so this one may be in any of them
----@field weight number relative capacity; 1 on average
+---@class engine.PlanFleet
+---@field members engine.Member[] in the order of their ids
+---@field eligible engine.Member[]
+---@field fleet_size integer the number of members, with those that a shortlist leaves out
+---@field weighted boolean the weights differ
+---@field lacks_sites boolean some eligible members have no site, but most do
+---@field are_workers? boolean see fleet.is_of_workers
+---@field why_empty? string why no member is eligible
 
-fleet.WORK = 3000000 -- per goal or placement, roughly in instructions
-fleet.REPORT_S = 75  -- brokers report at least every 60 s
+fleet.REPORT_S = 75 -- brokers report at least every 60 s
 
 local ZERO_WEIGHT = 1e-18 -- stands for 0, so that counts can be divided by it
 
@@ -40,6 +41,16 @@ function fleet.tag(m, name)
   return m.tags[name] or m.labels and m.labels[name]
 end
 
+---Returns true if the plan is that of a group of workers.
+---@type fun(plan: engine.Plan): boolean
+function fleet.is_of_workers(plan)
+  if plan.are_workers == nil then
+    local first = plan.members[1]
+    plan.are_workers = first ~= nil and plan.cluster:member(first.id).kind == "worker"
+  end
+  return plan.are_workers
+end
+
 ---Counts the members of a list, including those that a shortlist has left out.
 ---@type fun(plan: engine.Plan, members: engine.Member[]): integer
 function fleet.count(plan, members)
@@ -53,7 +64,7 @@ function fleet.count(plan, members)
 end
 
 ---Sets `members`, `eligible`, `fleet_size`, `weighted` and `lacks_sites` of the plan.
----@type fun(plan: engine.Plan, with_status: boolean, shortlist: engine.Member[]?)
+---@type fun(plan: engine.Plan, with_status: boolean?, shortlist: engine.Member[]?)
 function fleet.read(plan, with_status, shortlist)
   local options, eligible, count, siteless = plan.options, {}, 0, 0
   local members = shortlist or plan.cluster:fleet(with_status, plan.has_hooks)
@@ -116,8 +127,11 @@ end
 ---@type fun(members: engine.Member[], field: string, scale: string?): number
 function fleet.mean(members, field, scale)
   local total, size = 0, 0
-  for _, m in ipairs(members) do
-    total, size = total + m[field], size + m[scale or "weight"]
+  scale = scale or "weight"
+  for i = 1, #members do
+    local m = members[i]
+    total = total + m[field]
+    size = size + m[scale]
   end
   return total / size
 end

@@ -4,9 +4,18 @@
 -- A hook is asked about one replica, or one leadership, as if that were not placed yet. So the same rule judges a new
 -- replica, a target for an existing one, and the member that it is on now.
 
+local budget = require "engine.budget"
+local exposure = require "engine.exposure"
 local model = require "engine.model"
 
 local hooks = {}
+
+---@class engine.PlanHooks
+---@field exposed table what the hooks get as their `plan`; see exposure.lua
+---@field called? engine.Goal the goal whose hook has last been called
+---@field selective_goals engine.Goal[] the goals of a pushed layout that have `applies`
+---@field errors? engine.Errors set for a pushed layout
+---@field first_error? string
 
 local HOOK_WORK = 100 -- of a call, besides the instructions that the sandbox counts in a pushed layout
 local ITEMS_CHECKED = 100 -- of a list; checking all suspects of a large cluster would use up the budget
@@ -14,6 +23,7 @@ local FIELDS = { name = "string", problem = "string", before = "string", applies
   forbids = "function", cost = "function", leader_cost = "function", accepts = "function", together = "function",
   suspects = "function", spreads = "table", balances = "string", metric = "string" }
 
+---@type fun(plan: engine.Plan, goal: table, text: string, ...: any)
 local function fail(plan, goal, text, ...)
   plan.cluster:call_layout(error, ("layout: the goal %s: " .. text):format(goal.name, ...), 0)
 end
@@ -95,24 +105,29 @@ function hooks.list(plan, layout)
   return list --[[@as table[] ]]
 end
 
+local charge = budget.charge
+
+---@type fun(plan: engine.Plan, hook: function, ...: any): any, boolean
 local function call_built_in(plan, hook, ...)
-  plan.work = plan.work - HOOK_WORK
-  return hook(plan, ...), false
+  charge(plan.budget, HOOK_WORK)
+  return hook(plan.exposed, ...), false
 end
 
--- Returns the hook's result, or else the message of its error and true.
+---Returns the hook's result, or else the message of its error and true.
+---@type fun(plan: engine.Plan, hook: function, ...: any): any, boolean
 local function call_protected(plan, hook, ...)
-  local spent, result, has_failed = plan.cluster:try_layout(hook, plan, ...)
-  plan.work = plan.work - HOOK_WORK - spent
+  local spent, result, has_failed = plan.cluster:try_layout(hook, plan.exposed, ...)
+  charge(plan.budget, HOOK_WORK + spent)
   return result, has_failed
 end
 
+---@type fun(plan: engine.Plan, hook: function)
 local function call_unprotected(plan, hook)
-  local spent = plan.cluster:call_layout(hook, plan)
-  plan.work = plan.work - HOOK_WORK - spent
+  charge(plan.budget, HOOK_WORK + plan.cluster:call_layout(hook, plan.exposed))
 end
 
 -- The other hooks depend on `prepare`, so an error there ends the run.
+---@type fun(plan: engine.Plan, name: string): function
 local function choose_call(plan, name)
   if not plan.is_pushed then
     return call_built_in
@@ -121,23 +136,47 @@ local function choose_call(plan, name)
 end
 
 ---Calls `hook` through `run` while the replica on `from` is taken out of the partition and of the member's counters.
----@type fun(run: function, plan: engine.Plan, hook: function, p: engine.Partition, m: table, from: table?): ...
+---@param run function
+---@param plan engine.Plan
+---@param hook function
+---@param p engine.Partition
+---@param m engine.Member
+---@param from engine.Member?
+---@return any result, boolean has_failed
 function hooks.without_replica(run, plan, hook, p, m, from)
   if not from then
     return run(plan, hook, p, m)
   end
-  local members, others, counter, change, load, bytes = p.members, {}, p.counter, from.change, from.load, from.bytes
+  local members = p.members
+  local others = {}
   for i = 1, #members do
-    others[#others + 1] = members[i] ~= from and members[i] or nil
+    local other = members[i]
+    if other ~= from then
+      others[#others + 1] = other
+    end
   end
-  p.members, from[counter], change[p.topic] = others, from[counter] - 1, (change[p.topic] or 0) - 1
-  from.load, from.bytes = load - p.load, bytes and bytes - p.bytes
+  local topic = p.topic
+  local counter = p.counter
+  local change = from.change
+  local load = from.load
+  local bytes = from.bytes
+  p.members = others
+  from[counter] = from[counter] - 1
+  change[topic] = (change[topic] or 0) - 1
+  from.load = load - p.load
+  from.bytes = bytes and bytes - p.bytes
+
   local result, has_failed = run(plan, hook, p, m, from)
-  p.members, from[counter], change[p.topic] = members, from[counter] + 1, change[p.topic] + 1
-  from.load, from.bytes = load, bytes
+
+  p.members = members
+  from[counter] = from[counter] + 1
+  change[topic] = change[topic] + 1
+  from.load = load
+  from.bytes = bytes
   return result, has_failed
 end
 
+---@type fun(run: function, plan: engine.Plan, hook: function, p: engine.Partition, m: engine.Member): any, boolean
 local function without_leader(run, plan, hook, p, m)
   model.count_leader(plan, p, p.leader, -1)
   local result, has_failed = run(plan, hook, p, m, p.leader)
@@ -186,6 +225,7 @@ local function describe_error(name, p, m, result, expected)
   return ("%s failed%s%s: %s"):format(name, partition, m and " on " .. m.id or "", result)
 end
 
+---@type fun(plan: engine.Plan, goal: engine.Goal, hook: function, name: string, how: function, ...: any): function
 local function wrap(plan, goal, hook, name, how, check, neutral)
   local call = choose_call(plan, name)
   if plan.is_trial then
@@ -208,6 +248,7 @@ local function wrap(plan, goal, hook, name, how, check, neutral)
   end
 end
 
+---@type fun(plan: engine.Plan, goal: engine.Goal, hook: function): function
 local function wrap_applies(plan, goal, hook)
   local call, by_topic = choose_call(plan, "applies"), {}
   goal.held_topics = {}
@@ -236,39 +277,24 @@ function hooks.compile(plan, given)
     metric = given.metric, is_hard = given.forbids ~= nil,
     is_own = plan.is_pushed and not given.spreads }
   for _, row in ipairs(HOOKS) do
-    local hook = given[row[1]]
-    if hook then
-      goal[row[1]], goal.has_hooks = wrap(plan, goal, hook, table.unpack(row, 1, 4)), true
+    local name = row[1] --[[@as string]]
+    if given[name] then
+      goal[name] = wrap(plan, goal, given[name], name, row[2] --[[@as function]], row[3], row[4])
+      goal.has_hooks = true
     end
   end
   goal.applies = given.applies and wrap_applies(plan, goal, given.applies)
   if goal.together then
-    require("engine.groups")(plan, goal)
+    require("engine.groups").compile(plan, goal)
   end
-  goal.plan, goal.transfers = goal.cost and enforce "moves", goal.leader_cost and enforce "transfers"
+  goal.plan = goal.cost and enforce "moves"
+  goal.transfers = goal.leader_cost and enforce "transfers"
   plan.has_hooks = plan.has_hooks or goal.has_hooks or goal.applies ~= nil
   return goal
 end
 
-local function permits(plan, topic, m)
-  local record, tag = model.topic(plan, topic), plan.options.pool_tag
-  local p = record and { topic = topic, partition = 0, pool = tag ~= "" and (record.labels[tag] or "") or nil }
-  return not (p and plan.goals[1].forbids(plan, p, m))
-end
-
--- Reports wrong arguments at the line of the layout, instead of failing inside the engine. A tail call leaves no line,
--- so the message also names the goal.
-local function check_counter(plan, name, count)
-  return function(_, m, topic)
-    if type(m) ~= "table" or not m.change or type(topic) ~= "string" then
-      error(("expected plan:%s(member, topic name), as in plan:%s(m, p.topic)%s"):format(name, name,
-        plan.called and ", in the goal " .. plan.called.name or ""), 2)
-    end
-    return count(plan, m, topic)
-  end
-end
-
--- Gives the member the fields of its record. A label stands in for a missing tag, as it does for the site.
+---Gives the member the fields of its record. A label stands in for a missing tag, as it does for the site.
+---@type fun(plan: engine.Plan, m: engine.Member)
 local function expose_member(plan, m)
   if m.labels then
     local tags = {}
@@ -285,44 +311,19 @@ local function expose_member(plan, m)
   plan.cluster:expose(m)
 end
 
--- A member that a spec describes without a kind has the kind "server" too, but it stands for a broker. So a server must
--- be in the Raft configuration, or have left it.
-local function is_server(cluster, id)
-  local servers, record = cluster:servers(), cluster:member(id)
-  for _, server in ipairs(servers) do
-    if server.id == id then
-      return true
-    end
-  end
-  return servers[1] ~= nil and record.kind == "server" and not (record.alive or record.placeable)
-end
-
--- Leaves out the servers that own nothing and can receive nothing, which no spec describes.
-local function list_brokers(plan)
-  local brokers = {}
-  for _, m in ipairs(plan.members) do
-    if m.eligible or m.singles + m.replicas > 0 or not is_server(plan.cluster, m.id) then
-      brokers[#brokers + 1] = m
-    end
-  end
-  return brokers
-end
-
----Adds what hooks may use besides the engine's own fields.
+---Prepares the plan and its members for the hooks.
 ---@type fun(plan: engine.Plan)
-function hooks.add_api(plan)
-  plan.topic, plan.partition, plan.count, plan.leads = model.topic, model.find, model.count, model.leads
-  plan.permits = permits
+function hooks.start(plan)
+  plan.exposed = exposure.new(plan)
   if plan.is_pushed then
-    plan.count, plan.leads = check_counter(plan, "count", model.count), check_counter(plan, "leads", model.leads)
-    plan.errors, plan.selective_goals, plan.brokers = require "engine.errors", {}, list_brokers(plan)
+    plan.errors = require "engine.errors"
+    plan.selective_goals = {}
     for _, goal in ipairs(plan.goals) do
       if goal.applies then
         table.insert(plan.selective_goals, goal)
       end
     end
   end
-  function plan.holds(_, p, m) return model.holds(p, m) end
   for _, m in ipairs(plan.members) do
     if plan.is_pushed then
       expose_member(plan, m)

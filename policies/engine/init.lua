@@ -7,15 +7,28 @@
 local engine = {}
 
 ---Starts a placement whose steps the caller runs, as placement.lua does.
----@type fun(cluster: table, topic: table, params: table?): engine.Plan
+---@type fun(cluster: table, topic: table, params: table?): engine.Placement
 function engine.begin_placement(cluster, topic, params)
   return require("engine.place").begin(cluster, topic, params)
 end
 
 ---Starts a rebalance whose steps the caller runs, as rebalance.lua does.
----@type fun(cluster: table, params: table?): engine.Plan
+---@type fun(cluster: table, params: table?): table
 function engine.begin_rebalance(cluster, params)
-  return require("engine.planner").begin(cluster, params)
+  local planner = require "engine.planner"
+  local plan = planner.begin(cluster, params)
+  local steps = require("engine.exposure").new(plan)
+  steps.goals = plan.goals
+  function steps.repair_and_drain() planner.repair_and_drain(plan) end
+  function steps.move_forbidden(_, goal) planner.move_forbidden(plan, goal) end
+  function steps.improve(_, goal)
+    if not plan.positions[goal] then
+      error("expected plan:improve(goal) with one of plan.goals", 2)
+    end
+    planner.improve(plan, goal)
+  end
+  function steps.finish() return planner.finish(plan) end
+  return steps
 end
 
 ---Runs all steps of a placement. Returns the members of each new partition, and the reason.
@@ -33,7 +46,7 @@ end
 ---Returns true, or false and what is wrong with the parameters of a rebalance.
 ---@type fun(params: table): boolean, string?
 function engine.check_params(params)
-  return require("engine.planner").check_params(params)
+  return require("engine.options").check(params)
 end
 
 ---Returns the layout's order of leaders for one run of a failover policy, or nil if no goal concerns leaders.

@@ -11,6 +11,7 @@ local shipped = require "shipped.rebalance"
 ---@field fill string[] members that get their share of the replicas
 
 -- Returns the goals, or else nil and the reason for the plan.
+---@type fun(plan: engine.Plan, request: engine.MinimalRequest): engine.Goal[]?, string?
 local function select_goals(plan, request)
   local is_wanted, names, selected = {}, {}, {}
   for _, name in ipairs(request.goals) do
@@ -30,19 +31,21 @@ local function select_goals(plan, request)
 end
 
 -- While `plan.fills` is set, balancing moves replicas only to those members.
+---@type fun(plan: engine.Plan, goal: engine.Goal, ids: string[])
 local function fill(plan, goal, ids)
   plan.fills = {}
   for _, id in ipairs(ids) do
     plan.fills[id] = true
   end
-  plan:improve(goal)
+  planner.improve(plan, goal)
   plan.fills = nil
 end
 
 -- A new member gets leaderships too, but only of the partitions that change anyway.
+---@type fun(plan: engine.Plan, goal: engine.Goal)
 local function spread_leaders(plan, goal)
   plan.keeps_unmoved = true
-  plan:improve(goal)
+  planner.improve(plan, goal)
   plan.keeps_unmoved = nil
 end
 
@@ -51,19 +54,21 @@ end
 return function(request)
   local policy = { params = shipped.params, check_params = shipped.check_params }
   function policy.plan(cluster)
-    local plan, is_selected = planner.begin(cluster, policy.params), {}
+    local plan = planner.begin(cluster, policy.params)
+    local is_selected = {}
     local selected, problem = select_goals(plan, request)
     if not selected then
+      cluster:outcome{ state = "unknown_goal" }
       return {}, problem
     end
-    plan:repair_and_drain()
+    planner.repair_and_drain(plan)
     for _, goal in ipairs(selected) do
       is_selected[goal] = true
-      plan:move_forbidden(goal)
+      planner.move_forbidden(plan, goal)
     end
     for _, goal in ipairs(plan.goals) do
       if is_selected[goal] then
-        plan:improve(goal)
+        planner.improve(plan, goal)
       elseif request.fill[1] and (goal.balances == "load" or goal.balances == "replicas") then
         fill(plan, goal, request.fill)
       elseif goal.balances == "leaders" then
@@ -71,7 +76,7 @@ return function(request)
       end
       plan.keeps_sites = plan.keeps_sites or goal.is_site -- Later searches then skip the pairs that it rules out.
     end
-    return plan:finish()
+    return planner.finish(plan)
   end
   return policy
 end

@@ -8,14 +8,13 @@ local CALLS_CHECKED = 8
 local MEMBERS_CHECKED = 32 -- for a hook that is not asked about one member
 
 local FIELDS = {
-  plan = { "cluster", "options", "now", "members", "brokers", "eligible", "by_id", "goal", "goals", "rules", "costs",
-    "slots", "count", "leads", "topic", "topics", "partition", "partitions", "holders", "led", "bytes", "intents",
-    "seed" },
+  plan = { "cluster", "options", "now", "members", "brokers", "eligible", "by_id", "goal", "count", "leads", "topic",
+    "partition" },
   partition = { "topic", "partition", "labels", "members", "leader", "counter", "stats", "bytes", "load", "pool",
     "busy", "degraded", "record" },
   member = { "id", "tags", "labels", "stats", "site", "pool", "weight", "alive", "draining", "eligible", "demoted",
-    "singles", "replicas", "leads", "load", "bytes", "capacity", "index", "size", "disk_bytes", "held", "moves",
-    "placed", "led", "change", "peak" },
+    "singles", "replicas", "leads", "load", "bytes", "capacity", "index", "size", "disk_bytes", "placed",
+    "led", "change", "peak" },
 }
 
 local function take_snapshot(kind, object)
@@ -45,7 +44,7 @@ function misuse.watch(call, goal, hook_name)
     if calls > CALLS_CHECKED then
       return call(plan, hook, p, a, b)
     end
-    local snapshots = { take_snapshot("plan", plan) }
+    local snapshots = { take_snapshot("plan", plan.exposed) }
     if p then
       plan.cluster:expose(p)
       table.insert(snapshots, take_snapshot("partition", p))

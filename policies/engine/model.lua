@@ -1,271 +1,318 @@
 --!veena 2
 -- The cluster as it will be once the planned changes, and those in flight, have finished.
 --
--- Partitions are read on demand. Each goal has an allowance of work, so that a plan fits the sandbox's budget on any
--- cluster and a blocked goal cannot starve the next one.
+-- Topics and partitions are read on demand, and each read is charged to the budget.
 
-local fleet = require "engine.fleet"
+local budget = require "engine.budget"
 
 local model = {}
 
----@class engine.Plan: { [string]: any }
----@field goals engine.Goal[] `constraints`, then those of the layout
----@field goal engine.Goal the one that is planning
----@field position integer the goals before this one may object to its changes
+---@class engine.PlanModel
+---@field by_id table<string, engine.Member>
+---@field seed integer differs between passes, so that each search starts elsewhere
+---@field topics table<string, engine.Topic> those that have been read
+---@field partitions table<string, table<integer, engine.Partition>> those that have been read, by topic and number
+---@field read engine.Partition[] the same as a list
+---@field holders table<string, table<string, integer>> by topic and member id, the stored number of replicas
+---@field led table<string, table> by topic, the change of each member's leaderships, and the `stored` numbers
+---@field holdings table<engine.Member, engine.Holdings>
+---@field lightest table<engine.Member, engine.LightPartition[]>
+---@field totals? engine.Survey
+---@field mean_bytes? number the size that is assumed for an unreported partition
+---@field bytes_per_replica? number used disk space, divided by the replicas
 
----@class engine.Partition: { [string]: any }
+---A member's partitions in one slice of the topics. The searches keep what they learn about these partitions here, so
+---that it is dropped with them.
+---@class engine.Holdings
+---@field slice? integer
+---@field entries engine.Holding[]
+---@field by_topic table<string, engine.Holding>
+---@field lightest? engine.LightPartition[] for pick.lua
+---@field last_searches? table<engine.Member, engine.LastSearch> for pick.lua, by the receiving member
+---@field size_gaps? table<string, { tiny: number, huge: number }> for load.lua, by the field of the sum
+---@field links? engine.Link[] for leaders.lua
+
+---The numbers of a member's partitions in one topic.
+---@class engine.Holding
+---@field [integer] integer
 ---@field topic string
----@field partition integer
----@field record table the assignment
----@field members engine.Member[]
----@field former_owner engine.Member? the worker that has come back since this shard had to leave it
----@field counter "singles"|"replicas" the members' counter that includes it
----@field busy boolean? a change is in flight or planned
----@field degraded boolean? a replica is missing, behind or unreachable
+---@field replicated boolean
+---@field owners string[] the owner or leader of each
 
-model.WORK = fleet.WORK
-model.DISK_FULL = 0.98 -- not even a repair fills a disk beyond this fraction
-model.FAILED_COST = 1e300 -- stands in for the result of a hook that has failed; see engine.errors
-model.IN_FLIGHT, model.UNREPORTED = "moves in flight", "missing load reports"
+---@class engine.LightPartition: engine.PartitionName
+---@field load number
 
-local READ_WORK, CHECK_WORK, ALLOWED_WORK = 500, 120, 400
+model.FAILED_COST = 1e300 -- stands in for the result of a hook that has failed; see errors.lua
+
+local READ_WORK = 500
 local DEAD_S = 120 -- how long a move waits for a dead source or target
 
+local charge = budget.charge
+
 ---Adds what the rebalance and hooks need, and a plain placement does not.
----@type fun(plan: engine.Plan, is_rebalance: boolean)
-function model.add_details(plan, is_rebalance)
-  local cluster, members = plan.cluster, plan.members
-  local by_id, wait = {}, cluster:setting("failover_after_s")
+---@type fun(plan: engine.Plan)
+function model.start(plan)
+  local cluster = plan.cluster
+  local members = plan.members
+  local failover_after_s = cluster:setting("failover_after_s")
+  local by_id = {}
   for i = 1, #members do
     local m = members[i]
-    m.change, m.load, m.size = {}, 0, m.weight
-    m.responsive = m.alive and m.silent_s < wait
+    m.change = {}
+    m.load = 0
+    m.size = m.weight
+    m.responsive = m.alive and m.silent_s < failover_after_s
     by_id[m.id] = m
   end
-  plan.topics, plan.partitions, plan.read, plan.holders, plan.intents = {}, {}, {}, {}, {}
-  plan.spent, plan.slots, plan.position, plan.mean_bytes = 0, 0, 1, 0
-  plan.by_id, plan.bytes, plan.moving, plan.obstacles, plan.led = by_id, 0, 0, {}, {}
-  plan.deferred_moves = 0 -- They count as moving, but have not started.
+  plan.by_id = by_id
   plan.seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34
-  if is_rebalance then
-    local overview = cluster:overview()
-    plan.slots, plan.has_load, plan.mean_bytes = cluster:setting("max_moves"), overview.has_load, nil
-    plan.is_restoring, plan.protects_logs = overview.is_restoring, overview.protects_logs
-    plan.transfers = plan.slots > 0 and cluster:setting("max_transfers") or 0
-    plan.has_held_partitions = overview.has_held_partitions
-    -- A broker that copies nothing must leave slots for the others.
-    plan.member_slots = #members > 2 and math.max(1, plan.slots * 3 // 4) or math.huge
+  plan.topics = {}
+  plan.partitions = {}
+  plan.read = {}
+  plan.holders = {}
+  plan.led = {}
+  plan.holdings = {}
+  plan.lightest = {}
+  if plan.role ~= "plan" then
+    plan.mean_bytes = 0 -- Only the rebalance can afford to estimate it.
   end
-end
-
--- ---- work ----
-
----@type fun(plan: engine.Plan, work: number)
-function model.charge(plan, work)
-  plan.work = plan.work - work
 end
 
 ---Frees what was only read, to stay within the memory budget.
 ---@type fun(plan: engine.Plan)
 function model.forget(plan)
-  local read, topics = plan.read, plan.topics
-  plan.read, plan.topics, plan.partitions, plan.holders = {}, {}, {}, {}
-  for _, p in ipairs(read) do
+  local topics = {}
+  local partitions = {}
+  local kept = {}
+  local read = plan.read
+  for i = 1, #read do
+    local p = read[i]
     if p.busy then
-      plan.topics[p.topic], plan.partitions[p.topic] = topics[p.topic], plan.partitions[p.topic] or {}
-      plan.partitions[p.topic][p.partition], plan.read[#plan.read + 1] = p, p
+      topics[p.topic] = plan.topics[p.topic]
+      partitions[p.topic] = partitions[p.topic] or {}
+      partitions[p.topic][p.partition] = p
+      kept[#kept + 1] = p
     end
   end
-  for _, m in ipairs(plan.members) do
-    m.slice, m.holdings, m.held, m.light = nil, nil, nil, nil
-  end
-end
-
----Starts a new allowance of work.
----@type fun(plan: engine.Plan)
-function model.renew(plan)
-  plan.gave_up = plan.gave_up or plan.work <= 0 and plan.goal and plan.goal.name
-  if plan.work < model.WORK * 0.75 then
-    model.forget(plan)
-  end
-  plan.work, plan.spent = model.WORK, plan.spent + model.WORK - plan.work
-end
-
----Returns true while the current goal has a free slot and work left.
----@type fun(plan: engine.Plan): boolean
-function model.is_open(plan)
-  return plan.slots > 0 and plan.work > 0
-end
-
----Records why the current goal is not met. The reason of a plan without intents lists the first note of each goal.
----@type fun(plan: engine.Plan, obstacle: string, format: string, ...: any)
-function model.note(plan, obstacle, format, ...)
-  local name = plan.goal.name
-  if not plan.obstacles[name] then
-    plan.obstacles[name] = obstacle
-    plan.note = ("%s %s (goal %s, blocked by %s)"):format(plan.note and plan.note .. ";" or "blocked:",
-      format:format(...), name, obstacle)
-  end
-end
-
----Iterates over a list while there is work left. If the list is long, each pass starts elsewhere, so that no item can
----starve the others.
----@type fun(plan: engine.Plan, list: table): fun(): any
-function model.rotate(plan, list)
-  local start, i = (#list > 16 or plan.is_large) and plan.seed or 0, 0
-  return function()
-    i = i + 1
-    return i <= #list and plan.work > 0 and list[(start + i - 1) % #list + 1] or nil
-  end
-end
-
----Runs `search` on one slice of the topics after another, until it plans something or returns true.
----@type fun(plan: engine.Plan, search: fun(): any)
-function model.each_slice(plan, search)
-  local planned = #plan.intents
-  for _ = 1, plan.slices do
-    if not model.is_open(plan) or search() or #plan.intents > planned then
-      return
-    end
-    plan.slice = plan.slice % plan.slices + 1
-  end
+  plan.topics = topics
+  plan.partitions = partitions
+  plan.read = kept
+  plan.holders = {}
+  plan.holdings = {}
+  plan.lightest = {}
 end
 
 -- ---- reading ----
 
----@type fun(m: engine.Member?): string|false|nil
-function model.why_lost(m)
-  return m and not m.alive and m.silent_s >= DEAD_S and ("%s has been dead for %d s"):format(m.id, m.silent_s // 1)
-end
-
----@type fun(plan: engine.Plan, id: string): string|false|nil
-function model.why_no_target(plan, id)
-  local m = plan.by_id[id]
-  return not m and id .. " is no longer a member" or m.draining and id .. " is draining" or model.why_lost(m)
-end
-
----Returns true if the replica will replace another. One that is lost before the handover is only a surplus replica.
----@type fun(plan: engine.Plan, r: table): boolean
-function model.is_replacing(plan, r)
-  return r.replaces ~= nil and (r.in_sync or not model.why_no_target(plan, r.id))
-end
-
----@type fun(plan: engine.Plan, name: string): table
+---Returns nil if there is no such topic.
+---@type fun(plan: engine.Plan, name: string): engine.Topic
 function model.topic(plan, name)
   if not plan.topics[name] then
-    plan.work = plan.work - READ_WORK
-    plan.topics[name], plan.partitions[name] = plan.cluster:topic(name), {}
+    charge(plan.budget, READ_WORK)
+    plan.topics[name] = plan.cluster:topic(name)
+    plan.partitions[name] = {}
   end
   return plan.topics[name]
 end
 
----Returns the result of cluster:survey.
----@type fun(plan: engine.Plan): table
+---Returns the counts over all partitions.
+---@type fun(plan: engine.Plan): engine.Survey
 function model.totals(plan)
-  local options = plan.options
-  plan.totals = plan.totals or plan.cluster:survey(plan.members, { metric = options.metric, shared = plan.is_audit,
-    pool_label = options.pool_tag,
-    history = plan.has_load or plan.has_allowed or plan.has_hooks or options.leaders == "preferred" })
+  if not plan.totals then
+    local options = plan.options
+    local needs_history = plan.has_load or plan.has_allowed or plan.has_hooks or options.leaders == "preferred"
+    plan.totals = plan.cluster:survey(plan.members,
+      { metric = options.metric, shared = plan.is_audit, pool_label = options.pool_tag, history = needs_history })
+  end
   return plan.totals
 end
 
--- Returns the size assumed for an unreported partition: its last known size, or the mean of the others, or else used
--- disk space per replica. What a move has copied so far is only a lower bound.
+---Returns the size assumed for an unreported partition: its last known size, or the mean of the others, or else used
+---disk space per replica. What a move has copied so far is only a lower bound.
+---@type fun(plan: engine.Plan, a: engine.Assignment): number
 local function estimate_size(plan, a)
-  if a.last_bytes and not (a.progress and a.progress.copied_bytes == a.last_bytes) then
-    return a.last_bytes
-  elseif not plan.mean_bytes then
-    local mean = plan.has_load and model.totals(plan).mean_bytes or 0
-    plan.mean_bytes = mean > 0 and mean or plan.bytes_per_replica or 0
+  local last_bytes = a.last_bytes
+  if last_bytes and not (a.progress and a.progress.copied_bytes == last_bytes) then
+    return last_bytes
   end
-  return math.max(plan.mean_bytes, a.last_bytes or 0)
+  if not plan.mean_bytes then
+    if plan.has_load and model.totals(plan).mean_bytes > 0 then
+      plan.mean_bytes = plan.totals.mean_bytes
+    else
+      plan.mean_bytes = plan.bytes_per_replica or 0
+    end
+  end
+  if last_bytes and last_bytes > plan.mean_bytes then
+    return last_bytes
+  end
+  return plan.mean_bytes
 end
 
+---Without `from`, this appends `to`. Without `to`, it removes `from`.
+---@type fun(members: engine.Member[], from: engine.Member?, to: engine.Member?)
 local function replace(members, from, to)
   for i = 1, #members + 1 do
     if members[i] == from then
-      table.remove(members, i)
-      return to and table.insert(members, i, to)
+      if to then
+        members[i] = to
+      else
+        table.remove(members, i)
+      end
+      return
     end
   end
 end
 
----@type fun(plan: engine.Plan, name: string, number: integer, record: table?): engine.Partition
-function model.partition(plan, name, number, record)
-  local topic = plan.topics[name] or model.topic(plan, name)
-  if plan.partitions[name][number] then
-    return plan.partitions[name][number]
+---Returns the reason for an abort if the member has been dead for too long, and otherwise nil.
+---@type fun(m: engine.Member?): string?
+function model.why_lost(m)
+  if m and not m.alive and m.silent_s >= DEAD_S then
+    return ("%s has been dead for %d s"):format(m.id, m.silent_s // 1)
   end
-  plan.work = plan.work - READ_WORK
-  local a, tag, by_id = record or plan.cluster:assignment(name, number), plan.options.pool_tag, plan.by_id
-  local stats, replicas, leader, replaced = a.smoothed or a.stats or {}, a.replicas, by_id[a.owner_id], nil
-  local p = { topic = name, partition = number, record = a, leader = leader, labels = topic.labels, stats = stats,
-    members = replicas and {} or { by_id[a.target_id] or leader }, counter = replicas and "replicas" or "singles",
-    former_owner = by_id[a.former_owner_id], busy = a.target_id ~= nil,
-    bytes = stats.bytes or estimate_size(plan, a),
-    load = stats[plan.options.metric] or plan.survey and plan.survey.mean or 0,
-    pool = tag ~= "" and (topic.labels[tag] or "") or nil, degraded = replicas and #replicas < topic.replicas }
-  for i = 1, replicas and #replicas or 0 do
+  return nil
+end
+
+---Returns the reason for an abort if the member can no longer receive a replica, and otherwise nil.
+---@type fun(plan: engine.Plan, id: string): string?
+function model.why_no_target(plan, id)
+  local m = plan.by_id[id]
+  if not m then
+    return id .. " is no longer a member"
+  elseif m.draining then
+    return id .. " is draining"
+  end
+  return model.why_lost(m)
+end
+
+---Returns true if the replica will replace another. One that is lost before the handover is only a surplus replica.
+---@type fun(plan: engine.Plan, r: engine.Replica): boolean
+function model.is_replacing(plan, r)
+  return r.replaces ~= nil and (r.in_sync or not model.why_no_target(plan, r.id))
+end
+
+---@type fun(plan: engine.Plan, p: engine.Partition, replicas: engine.Replica[], wanted: integer)
+local function read_replicas(plan, p, replicas, wanted)
+  local by_id = plan.by_id
+  local members = p.members
+  local count = #replicas
+  local replaced
+  p.degraded = count < wanted
+  for i = 1, count do
     local r = replicas[i]
     local m = by_id[r.id]
-    p.members[#p.members + 1] = m
-    -- If the topic's replica count was raised meanwhile, no surplus review will finish the replacement.
-    if r.coming or r.replaces and #replicas > topic.replicas and model.is_replacing(plan, r) then
-      p.busy, replaced = true, by_id[r.replaces] or replaced
+    members[#members + 1] = m
+    -- If the topic's replica count was raised meanwhile, no review of surplus replicas will finish the replacement.
+    if r.coming or r.replaces and count > wanted and model.is_replacing(plan, r) then
+      p.busy = true
+      replaced = by_id[r.replaces] or replaced
     end
     if not (r.in_sync and m and m.responsive) or r.lagging then
       p.degraded = true
     end
   end
   if replaced then
-    replace(p.members, replaced)
+    replace(members, replaced, nil)
   end
-  plan.partitions[name][number], plan.read[#plan.read + 1] = p, p
+end
+
+---`record` saves a read if the caller has the assignment already.
+---@type fun(plan: engine.Plan, name: string, number: integer, record: engine.Assignment?): engine.Partition
+function model.partition(plan, name, number, record)
+  local topic = plan.topics[name] or model.topic(plan, name)
+  local known = plan.partitions[name]
+  if known[number] then
+    return known[number]
+  end
+  charge(plan.budget, READ_WORK)
+  ---@type engine.Assignment
+  local a = record or plan.cluster:assignment(name, number)
+  local options = plan.options
+  local by_id = plan.by_id
+  local stats = a.smoothed or a.stats or {}
+  ---@type engine.Partition
+  local p = {
+    topic = name, partition = number, record = a, labels = topic.labels, stats = stats, members = {},
+    leader = by_id[a.owner_id], former_owner = by_id[a.former_owner_id], counter = "replicas",
+    busy = a.target_id ~= nil, degraded = nil, pool = nil,
+    bytes = stats.bytes or estimate_size(plan, a),
+    load = stats[options.metric] or plan.survey and plan.survey.mean or 0,
+  }
+  if options.pool_tag ~= "" then
+    p.pool = topic.labels[options.pool_tag] or ""
+  end
+  if a.replicas then
+    read_replicas(plan, p, a.replicas, topic.replicas)
+  else
+    p.counter = "singles"
+    p.members[1] = by_id[a.target_id] or p.leader
+  end
+  known[number] = p
+  local read = plan.read
+  read[#read + 1] = p
   return p
 end
 
 ---Like model.partition, but returns nil if there is no such partition.
 ---@type fun(plan: engine.Plan, name: string, number: integer): engine.Partition?
 function model.find(plan, name, number)
-  local topic = model.topic(plan, name)
-  local known = topic and plan.partitions[name][number]
-  local record = topic and not known and plan.cluster:assignment(name, number)
-  return known or record and model.partition(plan, name, number, record) or nil
+  if not (plan.topics[name] or model.topic(plan, name)) then
+    return nil
+  end
+  local known = plan.partitions[name][number]
+  if known then
+    return known
+  end
+  local record = plan.cluster:assignment(name, number)
+  return record and model.partition(plan, name, number, record)
 end
 
----Returns the member's partitions in the current slice of topics, as cluster:holdings lists them.
----@type fun(plan: engine.Plan, m: engine.Member): table
+---Returns the member's partitions in the current slice of topics.
+---@type fun(plan: engine.Plan, m: engine.Member): engine.Holdings
 function model.holdings(plan, m)
-  if m.slice ~= plan.slice then
-    m.slice, m.holdings, m.held = plan.slice, plan.cluster:holdings(m.id, plan.slice, plan.slices), {}
-    for _, entry in ipairs(m.holdings) do
-      m.held[entry.topic] = entry
-    end
-    model.charge(plan, READ_WORK + 60 * #m.holdings + math.min(3 * (m.singles + m.replicas), model.WORK / 10))
+  local holdings = plan.holdings[m]
+  if holdings and holdings.slice == plan.slice then
+    return holdings
   end
-  return m.holdings
+  local entries = plan.cluster:holdings(m.id, plan.slice, plan.slices)
+  local by_topic = {}
+  for i = 1, #entries do
+    local entry = entries[i]
+    by_topic[entry.topic] = entry
+  end
+  holdings = { slice = plan.slice, entries = entries, by_topic = by_topic }
+  plan.holdings[m] = holdings
+  charge(plan.budget, READ_WORK + 60 * #entries + math.min(3 * (m.singles + m.replicas), budget.ALLOWANCE / 10))
+  return holdings
 end
 
 ---Returns how many replicas of a topic the member will hold.
 ---@type fun(plan: engine.Plan, m: engine.Member, topic: string): integer
 function model.count(plan, m, topic)
-  if m.held and m.held[topic] then
-    return #m.held[topic] + (m.change[topic] or 0)
-  elseif not plan.holders[topic] then
-    plan.holders[topic] = plan.cluster:holders(topic)
-    model.charge(plan, 100 + 10 * ((model.topic(plan, topic) or {}).partitions or 0))
+  local holdings = plan.holdings[m]
+  local entry = holdings and holdings.by_topic[topic]
+  if entry then
+    return #entry + (m.change[topic] or 0)
   end
-  return (plan.holders[topic][m.id] or 0) + (m.change[topic] or 0)
+  local holders = plan.holders[topic]
+  if not holders then
+    holders = plan.cluster:holders(topic)
+    plan.holders[topic] = holders
+    local record = model.topic(plan, topic)
+    charge(plan.budget, 100 + 10 * (record and record.partitions or 0))
+  end
+  return (holders[m.id] or 0) + (m.change[topic] or 0)
 end
 
 ---Returns how many partitions of a topic the member will lead, or own if the topic is not replicated.
 ---@type fun(plan: engine.Plan, m: engine.Member, topic: string): integer
 function model.leads(plan, m, topic)
-  local led = plan.led[topic] or {}
-  if ((model.topic(plan, topic) or {}).replicas or 1) <= 1 then
+  local record = model.topic(plan, topic)
+  if not record or (record.replicas or 1) <= 1 then
     return model.count(plan, m, topic)
   end
-  plan.led[topic], led.stored = led, led.stored or plan.cluster:holders(topic, true)
+  local led = plan.led[topic] or {}
+  plan.led[topic] = led
+  led.stored = led.stored or plan.cluster:holders(topic, true)
   return (led.stored[m.id] or 0) + (led[m] or 0)
 end
 
@@ -280,130 +327,85 @@ function model.holds(p, m)
   return false
 end
 
--- ---- what may move ----
-
+---@type fun(plan: engine.Plan, name: string, number: integer, m: engine.Member): boolean
 local function is_beside(plan, name, number, m)
   local other = model.find(plan, name, number)
-  local owner = other and (other.record.replicas and other.leader or other.members[1])
-  model.charge(plan, 80)
-  return owner and (owner == m or plan.extra.uses_sites and m.site ~= nil and m.site == owner.site)
+  charge(plan.budget, 80)
+  if not other then
+    return false
+  end
+  local owner = other.record.replicas and other.leader or other.members[1]
+  if not owner then
+    return false
+  end
+  return owner == m or plan.extra.uses_sites == true and m.site ~= nil and m.site == owner.site
 end
 
 ---Returns true if the member will own the partition's parent, or one of its children.
----@type fun(plan: engine.Plan, p: engine.Partition, m: engine.Member): boolean?
+---@type fun(plan: engine.Plan, p: engine.Partition, m: engine.Member): boolean
 function model.is_beside_relative(plan, p, m)
   local topic = plan.topics[p.topic]
-  for i = 1, topic.children and #topic.children or 0 do
-    if is_beside(plan, topic.children[i], p.partition, m) then
-      return true
+  local children = topic.children
+  if children then
+    for i = 1, #children do
+      if is_beside(plan, children[i], p.partition, m) then
+        return true
+      end
     end
   end
-  return topic.parent and is_beside(plan, topic.parent, p.partition, m)
-end
-
----Returns what keeps the current goal from moving the replica on `from` anywhere, or nil.
----@type fun(plan: engine.Plan, p: engine.Partition, from: engine.Member?): string?
-function model.immovable(plan, p, from)
-  local options, urgent = plan.options, plan.goal.urgent
-  if p.busy then
-    return model.IN_FLIGHT
-  elseif not (p.leader and p.leader.alive) then
-    return "partitions without a live owner"
-  elseif from and from.awaits_verdict and not from.draining then
-    return "stopped members" -- The liveness policy decides when their replicas are rebuilt.
-  elseif p.record.pinned and (p.stray or not (urgent and p.record.replicas)) then
-    return "pinned partitions"
-  elseif not urgent and p.degraded and from == p.leader then
-    return "degraded partitions"
-  elseif not urgent and (p.leader.unreported or from and from.unreported) then
-    return model.UNREPORTED
-  elseif not urgent and options.cooldown_s > 0 and plan.now - (p.record.moved_at or 0) < options.cooldown_s then
-    return "cooldown_s"
-  elseif options.max_bytes > 0 and plan.bytes > 0 and plan.bytes + p.bytes > options.max_bytes then
-    return model.IN_FLIGHT -- A partition that is larger than the limit moves alone.
-  end
-end
-
--- Returns whether the member's version may be unable to copy from the partition's leader. Workers copy nothing.
-local function is_too_old(plan, p, m)
-  return p.leader ~= nil and fleet.is_newer(p.leader, m) and not model.topic(plan, p.topic).stateless
-end
-
-local function has_space(m, p)
-  return not m.peak or math.max(m.peak, m.bytes) + p.bytes <= m.capacity * model.DISK_FULL
-end
-
----Returns the name of a goal that objects to the move, or nil. `from` is nil for an additional replica. In an exchange,
----`back` moves the other way.
----@type fun(plan: engine.Plan, p: engine.Partition, from: engine.Member?, to: engine.Member, back: table?): string?
-function model.objection(plan, p, from, to, back)
-  local goals, rules = plan.goals, plan.rules
-  plan.work = plan.work - CHECK_WORK
-  for i = 1, from and plan.position - 1 or 0 do
-    local goal = goals[i]
-    if goal.cost and goal.cost(plan, p, to, from) > goal.cost(plan, p, from, from)
-      or goal.accepts and not goal.accepts(plan, p, from, to, back) then
-      return p.errors and p.errors[to] or goal.name
-    end
-  end
-  plan.work = plan.work - (plan.has_allowed and ALLOWED_WORK or 0)
-  local is_urgent = plan.goal and plan.goal.urgent
-  for i = 1, #rules do
-    local goal = rules[i]
-    if goal.forbids(plan, p, to, from)
-      and not (is_urgent and goal.soft and p.waives_soft_rules and has_space(to, p)) then
-      p.met_soft_rule = p.met_soft_rule or goal.soft
-      return p.errors and p.errors[to] or goal.name
-    end
-  end
-  -- A repair or a drain tries such a member if it finds no other, because many versions are compatible.
-  if is_too_old(plan, p, to) and not (is_urgent and p.waives_versions) then
-    p.met_old_version = is_urgent
-    return "members with an older data_version"
-  end
-  local protection = plan.protects_logs and plan.cluster:protects(p.topic, p.partition, to.id, is_urgent)
-  if protection then
-    return protection
-  end
-  local hook_error = plan.errors and plan.errors.find_for_move(plan, p, from, to)
-  if hook_error then
-    return hook_error
-  end
-  if to.unreported and not (is_urgent and (p.waives_reports or plan.is_blind or p.may_wait and to.is_awaited)) then
-    p.met_unreported = true
-    return model.UNREPORTED
-  end
-  return from and plan.group_objection and plan.group_objection(p, from, to, back) or nil
+  return topic.parent ~= nil and is_beside(plan, topic.parent, p.partition, m)
 end
 
 ---Compares two members by `hook` of the goals, in order. Returns a negative number if `a` is better. Without `b`, it
 ---compares with a member that costs nothing.
----@type fun(plan: engine.Plan, hook: "cost"|"leader_cost", p: table, a: table, b: table?, from: table?): number
+---@param plan engine.Plan
+---@param hook "cost"|"leader_cost"
+---@param p engine.Partition
+---@param a engine.Member
+---@param b engine.Member?
+---@param from engine.Member?
+---@return number
 function model.compare(plan, hook, p, a, b, from)
-  local goals = hook == "cost" and plan.costs or plan.leader_costs
+  local is_for_leader = hook == "leader_cost"
+  local goals = is_for_leader and plan.leader_costs or plan.costs
   for i = 1, #goals do
     local cost = goals[i][hook]
-    local x, y = cost(plan, p, a, from), b and cost(plan, p, b, from) or 0
-    -- A partition needs a leader, so a goal that fails for either replica has no say between the two.
-    if x ~= y and (hook == "cost" or x ~= model.FAILED_COST and y ~= model.FAILED_COST) then
+    local x = cost(plan, p, a, from)
+    local y = b and cost(plan, p, b, from) or 0
+    -- A partition needs a leader, so a goal that fails for either replica does not decide between the two.
+    if x ~= y and not (is_for_leader and (x == model.FAILED_COST or y == model.FAILED_COST)) then
       return x - y
     end
   end
   return 0
 end
 
--- ---- changes ----
+-- ---- applying changes ----
+
+---@type fun(sums: engine.Sum[], p: engine.Partition, m: engine.Member, sign: integer)
+local function add_to_sums(sums, p, m, sign)
+  for i = 1, #sums do
+    local sum = sums[i]
+    m[sum.field] = m[sum.field] + sign * sum.value(p)
+  end
+end
 
 ---Adds the partition to the member's counters, or with -1 subtracts it.
 ---@type fun(p: engine.Partition, m: engine.Member?, sign: integer)
 function model.account(p, m, sign)
-  if m then
-    m[p.counter], m.change[p.topic] = m[p.counter] + sign, (m.change[p.topic] or 0) + sign
-    m.load, m.bytes = m.load + sign * p.load, m.bytes and m.bytes + sign * p.bytes
-    for i = 1, m.sums and #m.sums or 0 do
-      local sum = m.sums[i]
-      m[sum.field] = m[sum.field] + sign * sum.value(p)
-    end
+  if not m then
+    return
+  end
+  local counter = p.counter
+  local change = m.change
+  m[counter] = m[counter] + sign
+  change[p.topic] = (change[p.topic] or 0) + sign
+  m.load = m.load + sign * p.load
+  if m.bytes then
+    m.bytes = m.bytes + sign * p.bytes
+  end
+  if m.sums then
+    add_to_sums(m.sums, p, m, sign)
   end
 end
 
@@ -418,69 +420,25 @@ end
 ---Adds the partition to the member's leaderships, or with -1 subtracts it.
 ---@type fun(plan: engine.Plan, p: engine.Partition, m: engine.Member?, sign: integer)
 function model.count_leader(plan, p, m, sign)
-  if m then
-    local led = plan.led[p.topic] or {}
-    m.leads, plan.led[p.topic], led[m] = m.leads + sign, led, (led[m] or 0) + sign
-    for i = 1, m.leader_sums and #m.leader_sums or 0 do
-      local sum = m.leader_sums[i]
-      m[sum.field] = m[sum.field] + sign * sum.value(p)
-    end
+  if not m then
+    return
+  end
+  local led = plan.led[p.topic] or {}
+  plan.led[p.topic] = led
+  led[m] = (led[m] or 0) + sign
+  m.leads = m.leads + sign
+  if m.leader_sums then
+    add_to_sums(m.leader_sums, p, m, sign)
   end
 end
 
----@type fun(plan: engine.Plan, p: engine.Partition, intent: table)
-function model.emit(plan, p, intent)
-  intent.topic, intent.partition, p.busy = p.topic, p.partition, true
-  intent.goal = p.cause or plan.goal and plan.goal.name
-  plan.intents[#plan.intents + 1] = intent
-end
-
----Returns the target or the source of a move, if that member already has its share of the move slots.
----@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member): engine.Member|false
-function model.saturated(plan, p, to)
-  return (to.moves or 0) >= plan.member_slots and to or (p.leader.moves or 0) >= plan.member_slots and p.leader
-end
-
--- A move of a saturated member is counted but left for a later pass, because another target would be a worse choice.
-local function start_or_defer(plan, p, from, to, reason, is_deferred)
-  if is_deferred then
-    p.busy, plan.has_deferred, plan.deferred_moves = true, true, plan.deferred_moves + 1
-    plan.slots = plan.slots + (plan.goal.urgent and 1 or 0) -- Other urgent moves may use the slot.
-  else
-    model.emit(plan, p, { from = p.record.replicas and from and from.id, to = to.id, reason = reason })
-    to.moves, p.leader.moves = (to.moves or 0) + 1, (p.leader.moves or 0) + 1
-  end
-  model.shift(p, from, to)
-  to.peak = to.peak and to.peak + p.bytes
-  plan.slots, plan.bytes, plan.moving = plan.slots - 1, plan.bytes + p.bytes, plan.moving + 1
-end
-
----Plans a move, and those of the partitions that stay together with it. The second half of an exchange starts only
----with the first. The caller has consulted `immovable` and `objection`.
----@type fun(plan: engine.Plan, p: engine.Partition, from: engine.Member?, to: engine.Member, reason: string)
-function model.move(plan, p, from, to, reason)
-  local last, is_deferred = plan.last_move, model.saturated(plan, p, to)
-  plan.last_move = { from = from, to = to, is_deferred = is_deferred }
-  if last and last.from == to and last.to == from then
-    is_deferred, plan.last_move = last.is_deferred, nil
-  end
-  start_or_defer(plan, p, from, to, reason, is_deferred)
-  for _, q in ipairs(from and plan.followers and plan.followers(p, from, to) or {}) do
-    plan.in_group, q.cause = true, p.cause
-    if plan.slots > 0 and not (model.immovable(plan, q, from) or model.objection(plan, q, from, to)) then
-      start_or_defer(plan, q, from, to, ("together with %s/%d"):format(p.topic, p.partition), is_deferred)
-    end
-    plan.in_group = false
-  end
-end
-
----Plans a leadership transfer.
----@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member, reason: string?)
-function model.transfer(plan, p, to, reason)
-  model.emit(plan, p, { leader = to.id, reason = reason })
+---Counts `to` as the partition's leader.
+---@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member)
+function model.shift_leader(plan, p, to)
   model.count_leader(plan, p, p.leader, -1)
   model.count_leader(plan, p, to, 1)
-  p.leader, plan.slots, plan.transfers = to, plan.slots - 1, plan.transfers and plan.transfers - 1
+  p.leader = to
+  p.busy = true
 end
 
 return model

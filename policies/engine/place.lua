@@ -2,6 +2,7 @@
 -- Places new partitions. Each replica goes to the permitted member of the lowest cost, and among equals to the one
 -- whose turn it is. With too few members, a partition gets fewer replicas. Any rest waits for the next pass.
 
+local budget = require "engine.budget"
 local deal = require "engine.deal"
 local fleet = require "engine.fleet"
 local goals = require "engine.goals"
@@ -13,10 +14,30 @@ local LOOK_WORK, ALLOWED_WORK, PLACE_WORK = 60, 200, 400
 local RETRIES, LAST_RETRIES = 600, 2400 -- further looks at forbidden members: for a better choice, and for any
 local REVISED, REVISED_SITES = 16, 4    -- the last partitions to reconsider, and the sites to offer them to
 
+---@class engine.Placement: engine.Plan
+---@field new_topic engine.Topic
+---@field copies integer the replicas of each partition
+---@field pool? string
+---@field by_number boolean partition p goes to member p mod n
+---@field is_small boolean see queues.is_small
+---@field target_count integer
+---@field has_last_resorts? boolean
+---@field former_owners? table<integer, string> by partition number
+---@field parents? table<string, engine.Member> the members by id, for finding the owners of a parent
+---@field forbidden_by? engine.Goal the last rule that has excluded a member
+---@field forbidden engine.Member that member
+---@field look_work integer the charge for evaluating a member
+---@field look_cost integer the same with an estimate for the hooks
+---@field list_candidates function
+---@field assign function
+
+local charge = budget.charge
+
 -- ---- the members ----
 
 -- A member that owes a load report is the last choice. But while most are yet to send their first, after an election or
 -- their start, the few that have reported would get whole topics.
+---@param plan engine.Placement
 local function mark_unreported(plan, unreported)
   local cluster, are_most = plan.cluster, 2 * #unreported > fleet.count(plan, plan.eligible)
   if #unreported < #plan.eligible and not (are_most and cluster.leader_for_s < fleet.REPORT_S) then
@@ -43,6 +64,7 @@ end
 
 -- Applies what holds for every partition of the topic, and leaves the other rules in `plan.rules`. A member that is
 -- delayed or avoided is not eligible, but it is better than a missing replica. So is one that has gone silent.
+---@param plan engine.Placement
 local function list_targets(plan)
   local copies, pool = plan.copies, plan.pool
   local targets, unreported, max_disk = plan.eligible, {}, plan.limits_disks and plan.options.max_disk
@@ -89,6 +111,7 @@ end
 
 -- ---- one replica ----
 
+---@param plan engine.Placement
 local function is_beside_parent(plan, p, m)
   return p.parent
     and (m == p.parent or (p.counter == "replicas" or plan.extra.uses_sites) and m.site and m.site == p.parent.site)
@@ -96,9 +119,10 @@ end
 
 -- Returns what speaks against the member: false if a rule forbids it, nil if nothing does, and otherwise costs by
 -- position. They have `is_own` if another member of its queue could do better.
+---@param plan engine.Placement
 local function evaluate(plan, p, m)
   local rules, costs, found = plan.rules, plan.costs, m.is_last_choice and { [0] = 1, is_own = plan.by_number }
-  plan.work = plan.work - plan.look_work
+  charge(plan.budget, plan.look_work)
   for i = 1, #rules do
     if rules[i].forbids(plan, p, m) then
       if not rules[i].soft then
@@ -125,6 +149,7 @@ local function evaluate(plan, p, m)
   return found
 end
 
+---@param plan engine.Placement
 local function compare(plan, a, b)
   for i = 0, (a or b) and #plan.costs + 1 or -1 do
     local difference = (a and a[i] or 0) - (b and b[i] or 0)
@@ -136,6 +161,7 @@ local function compare(plan, a, b)
 end
 
 -- Returns the best of the first `looks` members of each queue, its costs, and the forbidden ones that it has met.
+---@param plan engine.Placement
 local function search(plan, q, p, looks)
   local members, order, best, best_key, best_costs, forbidden = q.members, q.order, nil, 0, nil, nil
   for i = 1, #order do
@@ -202,17 +228,18 @@ local function readmit(q, count)
 end
 
 -- `left` counts the replicas that are still to be placed.
+---@param plan engine.Placement
 local function choose(plan, q, p, left)
-  local looks = plan.by_number and #q.members or plan.work / (left * (#q.order + 1) * plan.look_cost)
+  local looks = plan.by_number and #q.members or plan.budget.work / (left * (#q.order + 1) * plan.look_cost)
   local waiting = q.aside[1]
   local best, costs, forbidden = search(plan, q, p, looks)
   if forbidden and not plan.by_number then
     set_aside(q, forbidden)
   end
   if waiting and (costs or not best) then
-    local budget = best and "retries" or "last_retries"
+    local kind = best and "retries" or "last_retries"
     local count = readmit(q, best and math.min(q.retries, RETRIES // left + 1) or q.last_retries)
-    q[budget] = q[budget] - count
+    q[kind] = q[kind] - count
     if count > 0 then
       best, costs, forbidden = search(plan, q, p, looks)
       set_aside(q, forbidden or {})
@@ -222,6 +249,7 @@ local function choose(plan, q, p, left)
 end
 
 -- Gives the partition a replica on `to` in place of that on `from`. Either may be nil.
+---@param plan engine.Placement
 local function change(plan, q, p, from, to)
   for sign = from and -1 or 1, to and 1 or -1, 2 do
     local m = sign < 0 and from or to
@@ -239,10 +267,12 @@ local function change(plan, q, p, from, to)
   if from then
     fleet.remove(p.members, from)
   end
-  p.members[#p.members + 1], plan.work = to, plan.work - PLACE_WORK
+  p.members[#p.members + 1] = to
+  charge(plan.budget, PLACE_WORK)
 end
 
 -- Replaces a replica of the partition, if that costs nothing.
+---@param plan engine.Placement
 local function try_replacing(plan, q, p, from, to)
   for _, m in ipairs(p.members) do
     if m == to then
@@ -268,6 +298,7 @@ end
 
 -- A small topic has few members to choose its leaders from. A member with fewer leaderships may therefore take the
 -- place of one of the same site, whose turn it was just as much.
+---@param plan engine.Placement
 local function substitute(plan, q, p)
   local best, from
   for _, m in ipairs(p.members) do
@@ -287,6 +318,7 @@ end
 
 -- Sets `p.choices` to the replicas that the goals rank first. A member that is avoided leads only if no other can, and
 -- a child avoids its parent's leader.
+---@param plan engine.Placement
 local function list_leaders(plan, p)
   local function is_last(m) return m.last_resort or m.demoted end
   local function penalty(m) return (is_last(m) and 2 or 0) + (is_beside_parent(plan, p, m) and 1 or 0) end
@@ -302,6 +334,7 @@ local function list_leaders(plan, p)
   return choices
 end
 
+---@param plan engine.Placement
 local function choose_leader(plan, p)
   local choices = (plan.leader_costs[1] or p.parent or plan.has_last_resorts) and list_leaders(plan, p) or p.members
   local leader = choices[1]
@@ -322,6 +355,7 @@ end
 -- ---- the topic ----
 
 -- The last partitions may have had to skip a member. An earlier one can take it.
+---@param plan engine.Placement
 local function revise(plan, q, placed)
   for i = 1, math.min(#q.order, REVISED_SITES) do
     local to = q.members[q.order[i] & INDEX]
@@ -333,7 +367,7 @@ local function revise(plan, q, placed)
           and try_replacing(plan, q, p, from, to)
           and (p.choices == p.members or not p.choices or fleet.remove(p.choices, from) or true)
       end
-      if is_done or plan.work <= 0 then
+      if is_done or plan.budget.work <= 0 then
         break
       end
     end
@@ -341,6 +375,7 @@ local function revise(plan, q, placed)
 end
 
 -- Replicas that the topic already has count as turns taken, so a member that lost its disk gets its part back.
+---@param plan engine.Placement
 local function count_existing(plan, topic)
   local held, led = plan.cluster:holders(topic.name), plan.cluster:holders(topic.name, true)
   for _, m in ipairs(next(held) and plan.members or {}) do
@@ -348,6 +383,7 @@ local function count_existing(plan, topic)
   end
 end
 
+---@param plan engine.Placement
 local function find_member(plan, id)
   for _, m in ipairs(not plan.parents and plan.members or {}) do
     plan.parents = plan.parents or {}
@@ -357,6 +393,7 @@ local function find_member(plan, id)
 end
 
 -- Returns nil for an unreplicated child, which waits until its parent's partition has an owner.
+---@param plan engine.Placement
 local function new_partition(plan, topic, number, counter, pool)
   local p = { partition = number, members = {}, counter = counter }
   local parent = topic.parent and plan.cluster:assignment(topic.parent, number)
@@ -376,6 +413,7 @@ local function new_partition(plan, topic, number, counter, pool)
   return (not parent or parent.owner_id ~= "" or counter == "replicas") and p or nil
 end
 
+---@param plan engine.Placement
 local function take_turns(plan, q, topic, partitions, targets, pool)
   local copies, placed = q.copies, {}
   q.aside, q.retries, q.last_retries = {}, RETRIES, LAST_RETRIES
@@ -389,7 +427,7 @@ local function take_turns(plan, q, topic, partitions, targets, pool)
     end
   end
   for i, number in ipairs(partitions) do
-    local p = (plan.work > 0 or i == 1) and new_partition(plan, topic, number, q.counter, pool)
+    local p = (plan.budget.work > 0 or i == 1) and new_partition(plan, topic, number, q.counter, pool)
     if plan.by_number then
       q.list[1].head = number % #q.members + 1
     elseif p and q.aside[1] then
@@ -432,6 +470,7 @@ local function list_owners(placed, copies)
   return owners, fewest
 end
 
+---@param plan engine.Placement
 local function explain(plan, topic, owners, fewest, count)
   local goal, exclusion = plan.forbidden_by, ""
   if plan.first_error then
@@ -481,6 +520,31 @@ local function lead_with_oldest(owners, targets)
   end
 end
 
+---Makes a shard without an owner prefer its former one, until that worker has its share of the topic.
+---@type fun(plan: engine.Placement, topic: engine.Topic, partitions: integer[])
+local function prefer_former_owners(plan, topic, partitions)
+  local former_owners = {}
+  for _, number in ipairs(partitions) do
+    local record = plan.cluster:assignment(topic.name, number)
+    former_owners[number] = record and record.former_owner_id
+  end
+  if not next(former_owners) then
+    return
+  end
+  ---@type engine.ReplicaHook
+  local function cost(_, p, m)
+    local id = former_owners[p.partition]
+    local has_share = (m.placed or 0) >= topic.partitions * m.weight / plan.target_count
+    if has_share then
+      return 2
+    end
+    return id and id ~= m.id and 1 or 0
+  end
+  plan.former_owners = former_owners
+  table.insert(plan.costs, { name = "former_owner", cost = cost })
+end
+
+---@param plan engine.Placement
 local function assign(plan, partitions, targets)
   local topic, copies, pool = plan.new_topic, plan.copies, plan.pool
   local size = math.max(#partitions, topic.partitions or 0)
@@ -496,7 +560,7 @@ local function assign(plan, partitions, targets)
     plan.topics[topic.name], plan.partitions[topic.name] = topic, {}
   end
   if topic.stateless and plan.returns_shards and not plan.by_number then
-    require("engine.returns").prepare_placement(plan, topic, partitions)
+    prefer_former_owners(plan, topic, partitions)
   end
   local q = queues.new(plan, targets, size * copies, targets[(partitions[1] or 0) % #targets + 1])
   local owners, fewest = not (plan.is_small or plan.rules[1] or plan.by_id or plan.weighted or plan.by_number
@@ -512,7 +576,7 @@ end
 
 local function begin(cluster, topic, params, extra, is_exposed)
   local function read_shortlist(plan) return shortlist(plan, topic, is_exposed, REVISED_SITES) end
-  local plan = goals.new_plan(cluster, "place", params, extra, read_shortlist)
+  local plan = goals.new_plan(cluster, "place", params, extra, read_shortlist) --[[@as engine.Placement]]
   local tag = plan.options.pool_tag
   plan.new_topic, plan.copies = topic, math.max(topic.replicas or 1, 1)
   if tag ~= "" then
@@ -525,7 +589,7 @@ end
 
 local place = {}
 
----@type fun(cluster: table, topic: table, params: table?): engine.Plan
+---@type fun(cluster: table, topic: table, params: table?): engine.Placement
 function place.begin(cluster, topic, params)
   return begin(cluster, topic, params, nil, true)
 end

@@ -1,52 +1,190 @@
 --!veena 2
--- Runs a rebalance: reviews the moves in flight, then gives the free slots to each goal in turn.
+-- Runs one pass of the rebalance, in five stages:
+--
+--   1. Read    the members, the disks and the moves in flight   fleet, survey, disks, flight
+--   2. List    the replicas that have to move, as needs         constraints, drains, enforce, disks
+--   3. Search  for their targets, or for a better balance       drafts; even, pick, load, counts, leaders, returns
+--   4. Admit   each change, within the limits                   changes, slots
+--   5. Report  the intents, or why there are none               outcome, report
+--
+-- Stages 2 to 4 run once for each *step*: first for repairs and drains, and then for each goal of the layout. A step
+-- gets the slots that the earlier ones have left.
 
+local budget = require "engine.budget"
+local causes = require "engine.causes"
+local constraints = require "engine.constraints"
 local disks = require "engine.disks"
 local fleet = require "engine.fleet"
 local flight = require "engine.flight"
 local goals = require "engine.goals"
-local model = require "engine.model"
+local obstacles = require "engine.obstacles"
+local options = require "engine.options"
+local outcome = require "engine.outcome"
+local report = require "engine.report"
+local search = require "engine.search"
+local slots = require "engine.slots"
 local survey = require "engine.survey"
 
 local planner = {}
 
+---The state of a pass of the rebalance.
+---@class engine.PlanPass: engine.PlanSurvey, engine.PlanStep, engine.PlanLessons
+---@field intents engine.Intent[] owned by changes.lua
+---@field slots engine.Slots
+---@field outcome engine.Outcome
+---@field flight engine.Flight
+---@field batch? engine.Batch owned by worklist.lua
+---@field positions table<engine.Goal, integer>
+---@field has_load? boolean a partition has been reported
+---@field is_early? boolean the sizes are not known yet
+---@field is_blind? boolean most members have not reported to this Raft leader yet
+---@field is_restoring? boolean
+---@field has_held_partitions? boolean
+---@field protects_logs? boolean
+---@field is_audit? boolean the run only lists the broken rules
+---@field is_pressing? boolean repairs and drains run although no slot is free
+---@field is_over? boolean the remaining steps do nothing
+
+---The step that is running.
+---@class engine.PlanStep
+---@field goal engine.Goal nil outside the steps
+---@field position integer the goals before this one may object to its changes
+---@field cause engine.Cause that of its changes, unless a need has its own
+---@field plans_transfers? boolean
+---@field seeks_exchange? boolean each candidate is half of an exchange, which keeps the counts; see counts.lua
+---@field fills? table<string, boolean> balancing moves replicas only to these members; see minimal.lua
+---@field keeps_unmoved? boolean only partitions that have moved may change their leader; see minimal.lua
+
+---What the earlier steps have found out, so that the later ones can skip what those would refuse.
+---@class engine.PlanLessons
+---@field keeps_sites? boolean the goal that spreads over the sites has run
+---@field load_limit? fun(from: engine.Member, to: engine.Member): number the most load that a change may shift
+---@field is_resting? boolean the goal for the load has found no recent move
+
 local SEARCH_S = 180         -- how long passes may find no permitted move before the reason stops saying so
-local PLAN_WORK = 32000000   -- after this, the remaining goals wait for the next pass
 local TRANSFERS_PER_SLOT = 4 -- transfers that need as many topics to choose from as one move
 local TRIAL_PERIODS = 3      -- times failover_after_s; a broker that is still slow is set aside again within it
 local FILLS_MEMBERS = { load = true, replicas = true, topics = true }
 
----@type fun(params: table): boolean, string?
-function planner.check_params(params)
-  for _, name in ipairs{ "tolerance", "max_bytes", "cooldown_s", "replace_dead_after_s" } do
-    if (params[name] or 0) < 0 then
-      return false, name .. " must not be negative"
-    end
+---Runs all steps. policies/rebalance.lua does the same in a form that users can edit.
+---@type fun(cluster: table, params: table?, extra: engine.Extra?): engine.Intent[], string
+function planner.run(cluster, params, extra)
+  local plan = planner.begin(cluster, params, extra)
+  planner.repair_and_drain(plan)
+  for _, goal in ipairs(plan.goals) do
+    planner.move_forbidden(plan, goal)
   end
-  if not ({ balanced = true, preferred = true, off = true })[params.leaders or "off"] then
-    return false, "leaders must be balanced, preferred or off"
-  elseif not (params.extra_metrics or ""):find("^[%l%d_, ]*$") then
-    return false, "extra_metrics must be names of reported numbers, separated by commas"
+  for _, goal in ipairs(plan.goals) do
+    planner.improve(plan, goal)
   end
-  return goals.check_order(params.goals or { "constraints" })
+  return planner.finish(plan)
 end
 
--- A new Raft leader has no load reports. Balancing meanwhile would undo a balance by size, and a drain would copy
--- unknown sizes to unknown disks, so both wait while `plan.is_early`. Repairs cannot wait, and if they avoided every
--- unreported member they would crowd the first ones to report.
-local function await_reports(plan)
-  local is_new, count = plan.cluster.leader_for_s < fleet.REPORT_S, 0
+-- ---- stage 1: read ----
+
+---Adds the records of a pass to a new plan, before any hook runs.
+---@type fun(plan: engine.Plan)
+function planner.start_pass(plan)
+  local overview = plan.cluster:overview()
+  plan.has_load = overview.has_load
+  plan.is_restoring = overview.is_restoring
+  plan.has_held_partitions = overview.has_held_partitions
+  plan.protects_logs = overview.protects_logs
+  plan.intents = {}
+  plan.slots = slots.new(plan)
+  plan.outcome = outcome.new()
+  plan.position = 1
+  plan.cause = causes.BY_NAME.goal
+  plan.positions = {}
+  for position, goal in ipairs(plan.goals) do
+    plan.positions[goal] = position
+  end
+end
+
+---A broker that has been set aside may still be slow, and a slow leader holds up writes for longer than a slow
+---follower. So it gets no leadership for balance just after its measure has run out. An early end has no such wait.
+---@type fun(plan: engine.Plan)
+local function demote_members_on_trial(plan)
+  for id, evidence in pairs(plan.cluster:evidence()) do
+    local m = plan.by_id[id]
+    local last = evidence.set_aside
+    if m and last.age_s and not last.lifted then
+      local since_end_s = last.age_s - last.for_s
+      if since_end_s >= 0 and since_end_s < TRIAL_PERIODS * plan.cluster:setting("failover_after_s") then
+        m.demoted = true
+        outcome.wait(plan, "on_trial", id)
+      end
+    end
+  end
+end
+
+---A new Raft leader has no load reports. Balancing meanwhile would undo a balance by size, and a drain would copy
+---unknown sizes to unknown disks.
+---@type fun(plan: engine.Plan)
+local function find_missing_reports(plan)
+  local is_new_leader = plan.cluster.leader_for_s < fleet.REPORT_S
+  local unreported = 0
   for _, m in ipairs(plan.members) do
-    if m.unreported and (m.eligible or is_new and m.draining and m.alive) then
-      plan.waiting = plan.waiting or m.id .. " has not reported its load" .. (is_new and " since the election" or "")
-      count, plan.is_early = count + (m.eligible and 1 or 0), plan.is_early or is_new and m.singles + m.replicas > 0
+    if m.unreported and (m.eligible or is_new_leader and m.draining and m.alive) then
+      outcome.wait(plan, is_new_leader and "unreported_since_election" or "unreported", m.id)
+      if m.eligible then
+        unreported = unreported + 1
+      end
+      if is_new_leader and m.singles + m.replicas > 0 then
+        plan.is_early = true
+      end
     end
   end
-  plan.is_blind = is_new and 2 * count > #plan.eligible
+  plan.is_blind = is_new_leader and 2 * unreported > #plan.eligible
 end
 
--- A policy keeps no state, so the time since the last move, election or change of a member stands for the length of
--- the search.
+---@type fun(plan: engine.Plan)
+local function prepare_steps(plan)
+  if plan.is_restoring then
+    outcome.wait(plan, "recovery")
+  end
+  demote_members_on_trial(plan)
+  find_missing_reports(plan)
+  survey.set_slices(plan, plan.slots.moves)
+  search.renew(plan)
+  if plan.has_load or plan.has_hooks or plan.options.pool_tag ~= "" then
+    survey.read(plan) -- Otherwise repairs need no survey, and they may use up the slots.
+  end
+  local unsized = disks.find_unsized_arrival(plan)
+  if unsized then
+    plan.is_early = true
+    outcome.wait(plan, "unsized_arrival", unsized.id)
+  end
+end
+
+---The core audits the layout through the rebalance policy, which knows the parameters. Such a run plans nothing.
+---@type fun(cluster: table, params: table?, extra: engine.Extra?): engine.Plan
+function planner.begin(cluster, params, extra)
+  local plan = goals.new_plan(cluster, "plan", params, extra)
+  local audit_part = cluster:audit_part()
+  assert(options.check(plan.options))
+  plan.is_audit = audit_part ~= nil
+  local is_enabled = plan.slots.moves > 0
+  disks.read(plan)
+  flight.review_moves(plan)
+  plan.is_pressing = is_enabled and plan.slots.moves <= 0 and constraints.is_pressing(plan)
+  flight.review_surplus(plan)
+  if plan.is_audit then
+    plan.is_over = true
+    require("engine.audit").run(plan, audit_part)
+  elseif plan.slots.moves > 0 or plan.slots.transfers > 0 or plan.is_pressing then
+    prepare_steps(plan)
+  else
+    plan.is_over = true
+  end
+  return plan
+end
+
+-- ---- stages 2 to 4: the steps ----
+
+---A policy keeps no state, so the time since the last move, election or change of a member stands for the length of
+---the search.
+---@type fun(plan: engine.Plan): boolean
 local function has_searched_long(plan)
   local since = math.max(plan.survey and plan.survey.moved_at or 0, plan.now - plan.cluster.leader_for_s)
   for _, m in ipairs(plan.cluster:members()) do
@@ -55,195 +193,129 @@ local function has_searched_long(plan)
   return plan.now - since >= SEARCH_S
 end
 
--- A goal that has used up its work is still searching, unless it knows what is in its way. `allowed` and hooks can
--- differ for each partition, so it takes many passes to conclude. After `load`, counts and topics are evened out as far
--- as a bounded search gets.
-local function has_concluded(plan, goal, is_transfers)
-  local obstacle = plan.obstacles[goal.name]
+---A goal that has used up its work is still searching, unless it knows what is in its way. `allowed` and hooks can
+---differ for each partition, so it takes many passes to conclude. After `load`, counts and topics are evened out as far
+---as a bounded search gets.
+---@type fun(plan: engine.Plan, goal: engine.Goal): boolean
+local function has_concluded(plan, goal)
+  local obstacle = plan.outcome.obstacles[goal.name]
   if obstacle then
-    return obstacle ~= "constraints" or has_searched_long(plan)
-  end
-  return goal.has_hooks and has_searched_long(plan) or plan.load_limit and not is_transfers
-end
-
--- Transfers have their own limit, which the goal sees as `plan.slots`.
-local function run_transfers(plan, run)
-  local slots = plan.slots
-  plan.slots, plan.transfers = plan.transfers, nil
-  survey.set_slices(plan, plan.slots // TRANSFERS_PER_SLOT)
-  run(plan)
-  plan.slots, plan.transfers = slots, plan.slots
-  survey.set_slices(plan, slots)
-end
-
--- After a restore, labels, settings and the layout may be older than the data, so no goal moves a replica. Leaderships
--- are balanced once every partition can have a leader.
-local function awaits_recovery(plan, goal, is_transfers)
-  if is_transfers then
-    return plan.has_held_partitions
-  end
-  return plan.is_restoring and goal ~= plan.goals[1]
-end
-
--- Returns true if the plan must end here. The log names the goal behind each change.
-local function run_step(plan, goal, position, run, is_transfers)
-  local planned, moving = #plan.intents, plan.moving
-  if not ((is_transfers and plan.transfers or plan.slots) > 0 or goal == plan.goals[1] and plan.is_pressing)
-    or (plan.is_early or plan.extra.calm) and not goal.urgent or awaits_recovery(plan, goal, is_transfers) then
-    return false
-  elseif plan.spent > PLAN_WORK then
-    plan.gave_up = plan.gave_up or goal.name
+    return obstacle ~= obstacles.CONSTRAINTS or has_searched_long(plan)
+  elseif goal.has_hooks and has_searched_long(plan) then
     return true
   end
-  plan.goal, plan.position = goal, position
-  if not goal.urgent then
+  return plan.load_limit ~= nil and not plan.plans_transfers
+end
+
+---A goal that may have more to do would change the counts that later goals plan on. And rules read every partition of a
+---large cluster, which must not cost a repair its budget.
+---@type fun(plan: engine.Plan, goal: engine.Goal): boolean?
+local function must_end_pass(plan, goal)
+  local is_repair_step = goal == plan.goals[1]
+  return budget.is_half_spent(plan.budget) or is_repair_step and plan.is_large and (plan.has_hooks or plan.is_detailed)
+end
+
+---@type fun(plan: engine.Plan, goal: engine.Goal, cause: engine.Cause, is_transfers: boolean?): boolean?
+local function may_run(plan, goal, cause, is_transfers)
+  if plan.is_over then
+    return false
+  elseif is_transfers then
+    return plan.slots.transfers > 0 and not causes.are_transfers_held(plan, cause)
+  end
+  local has_slot = plan.slots.moves > 0 or goal == plan.goals[1] and plan.is_pressing
+  return has_slot and not causes.is_held(plan, cause)
+end
+
+---Runs one search of a goal. The goals before `position` may object to its changes.
+---@type fun(plan: engine.Plan, goal: engine.Goal, position: integer, run: engine.Search, is_transfers: boolean?)
+local function run_step(plan, goal, position, run, is_transfers)
+  local cause = causes.BY_NAME[goal.cause or "goal"]
+  if not may_run(plan, goal, cause, is_transfers) then
+    return
+  elseif budget.is_pass_spent(plan.budget) then
+    outcome.interrupt(plan, goal)
+    plan.is_over = true
+    return
+  end
+  local planned = #plan.intents
+  local moving = plan.slots.moving
+  plan.goal = goal
+  plan.position = position
+  plan.cause = cause
+  plan.plans_transfers = is_transfers
+  if not cause.is_urgent then
     survey.read(plan)
   end
   if is_transfers then
-    run_transfers(plan, run)
+    survey.set_slices(plan, plan.slots.transfers // TRANSFERS_PER_SLOT)
+    run(plan)
+    survey.set_slices(plan, plan.slots.moves)
   else
     run(plan)
   end
   if #plan.intents > planned then
     plan.cluster:log(("goal %s planned %d changes"):format(goal.name, #plan.intents - planned))
   end
-  -- A goal that may have more to do would change the counts that later goals plan on. And rules read every partition,
-  -- which must not cost a repair its budget.
-  if plan.moving > moving and (plan.work <= model.WORK / 2 or goal == plan.goals[1] and plan.is_large
-    and (plan.has_hooks or plan.is_detailed)) then
-    return true
+  if plan.slots.moving > moving and must_end_pass(plan, goal) then
+    plan.is_over = true
+  else
+    search.renew(plan)
+    if plan.outcome.unfinished_goal == goal and has_concluded(plan, goal) then
+      outcome.conclude(plan)
+    end
   end
-  model.renew(plan)
-  plan.gave_up = not (plan.gave_up == goal.name and has_concluded(plan, goal, is_transfers)) and plan.gave_up
-  return false
+  plan.plans_transfers = nil
 end
 
-local function prepare_steps(plan)
-  if plan.is_restoring then
-    plan.waiting = "until `veena recovery finish`, replicas move only for repairs and drains"
-  end
-  await_reports(plan)
-  survey.set_slices(plan, plan.slots)
-  model.renew(plan)
-  if plan.has_load or plan.has_hooks or plan.options.pool_tag ~= "" then
-    survey.read(plan) -- Otherwise repairs need none, and they may use up the slots.
-  end
-  local unsized = disks.find_unsized_arrival(plan)
-  if unsized then
-    plan.is_early = true
-    plan.waiting = plan.waiting or unsized.id .. " has just received a partition of unknown size"
-  end
+---Adds missing replicas, returns replicas to their pool, replaces dead ones, and empties the draining members.
+---@type fun(plan: engine.Plan)
+function planner.repair_and_drain(plan)
+  run_step(plan, plan.goals[1], 1, constraints.run)
 end
 
--- ---- the steps that a policy calls; they do nothing once the plan `is_over` ----
-
-local function repair_and_drain(plan)
-  plan.is_over = plan.is_over or run_step(plan, plan.goals[1], 1, require "engine.constraints")
-end
-
--- The goal plans from the first position, so that only other rules can object.
-local function move_forbidden(plan, goal)
+---Moves the replicas that the goal forbids. It plans from the first position, so that only other rules can object.
+---@type fun(plan: engine.Plan, goal: engine.Goal)
+function planner.move_forbidden(plan, goal)
   if goal.is_hard and not plan.is_over then
-    plan.is_over = run_step(plan, goal, 1, require("engine.enforce").rule)
+    run_step(plan, goal, 1, require("engine.enforce").rule)
   end
 end
 
-local function improve(plan, goal)
-  local position = plan.positions[goal] or error("expected plan:improve(goal) with one of plan.goals", 2)
+---Lowers the goal's cost, or evens out what it balances.
+---@type fun(plan: engine.Plan, goal: engine.Goal)
+function planner.improve(plan, goal)
+  local position = plan.positions[goal]
   -- The goal that returns shards ranks low, so that all others can object. But it must choose before they fill the
   -- empty worker with any shards.
   local returns = plan.pending_returns
-  if returns and (goal == returns or FILLS_MEMBERS[goal.balances]) and not plan.is_over then
+  if returns and (goal == returns or FILLS_MEMBERS[goal.balances]) then
     plan.pending_returns = nil
-    plan.is_over = plan.positions[returns] and run_step(plan, returns, plan.positions[returns], returns.return_shards)
+    if plan.positions[returns] then
+      run_step(plan, returns, plan.positions[returns], returns.return_shards)
+    end
   end
-  if goal.plan and not plan.is_over then
-    plan.is_over = run_step(plan, goal, position, goal.plan)
+  if goal.plan then
+    run_step(plan, goal, position, goal.plan)
   end
-  if goal.transfers and not plan.is_over then
-    plan.is_over = run_step(plan, goal, position, goal.transfers, true)
+  if goal.transfers then
+    run_step(plan, goal, position, goal.transfers, true)
   end
   plan.keeps_sites = plan.keeps_sites or goal.is_site
 end
 
-local function explain(plan, unexamined)
-  local so_far = plan.note and "; so far " .. plan.note or ""
-  if #plan.intents > 0 then
-    return ("%d moves to balance %d members"):format(#plan.intents, #plan.eligible)
-  elseif plan.awaited and plan.moving == 0 then
-    return "waiting: " .. plan.awaited
-  elseif plan.moving > 0 or plan.slots <= 0 then
-    return ("%d moves are in flight"):format(plan.moving - plan.deferred_moves)
-  elseif #plan.eligible == 0 then
-    return "no member can take partitions"
-  elseif plan.settling then
-    return ("waiting: %s has yet to free or report disk space after recent moves%s"):format(plan.settling, so_far)
-  elseif plan.gave_up then
-    return ("searching: goal %s continues in the next pass%s"):format(plan.gave_up, so_far)
-  elseif unexamined > 0 then
-    return ("searching: %d partitions have yet to be examined%s"):format(unexamined, so_far)
-  elseif plan.first_error and not plan.note then
-    return "blocked: " .. plan.first_error
-  end
-  return plan.note or plan.waiting and "waiting: " .. plan.waiting or plan.extra.calm and "no member is draining"
-    or "balanced" .. require("engine.audit").summarize(plan)
-end
+-- ---- stage 5: report ----
 
-local function finish(plan)
+---Returns the intents and the reason.
+---@type fun(plan: engine.Plan): engine.Intent[], string
+function planner.finish(plan)
   if plan.is_audit then
     return {}, "audit"
   end
-  local unexamined = plan.batch and require("engine.worklist").finish(plan) or 0
-  return plan.intents, explain(plan, unexamined)
-end
-
--- A broker that has been set aside may still be slow, and a slow leader holds up writes for longer than a slow
--- follower. So it gets no leadership for balance just after its measure has run out. An early end has no such wait.
-local function demote_members_on_trial(plan)
-  for id, evidence in pairs(plan.cluster:evidence()) do
-    local m, last = plan.by_id[id], evidence.set_aside
-    local since_end_s = last.age_s and not last.lifted and last.age_s - last.for_s or -1
-    if m and since_end_s >= 0 and since_end_s < TRIAL_PERIODS * plan.cluster:setting("failover_after_s") then
-      m.demoted = true
-      plan.waiting = plan.waiting or id .. " was set aside until a moment ago, so it gets no leaderships yet"
-    end
+  local unexamined = 0
+  if plan.batch then
+    unexamined = require("engine.worklist").finish(plan)
   end
-end
-
----The core audits the layout through the rebalance policy, which knows the parameters. Such a run plans nothing.
----@type fun(cluster: table, params: table?, extra: table?): engine.Plan
-function planner.begin(cluster, params, extra)
-  local plan, part = goals.new_plan(cluster, "plan", params, extra), cluster:audit_part()
-  assert(planner.check_params(plan.options))
-  plan.repair_and_drain, plan.move_forbidden = repair_and_drain, move_forbidden
-  plan.improve, plan.finish = improve, finish
-  plan.is_audit, plan.positions = part ~= nil, {}
-  for position, goal in ipairs(plan.goals) do
-    plan.positions[goal] = position
-  end
-  disks.read(plan)
-  flight.review(plan)
-  plan.is_over = plan.is_audit or not (plan.slots > 0 or plan.transfers > 0 or plan.is_pressing)
-  if part then
-    require("engine.audit").run(plan, part)
-  elseif not plan.is_over then
-    demote_members_on_trial(plan)
-    prepare_steps(plan)
-  end
-  return plan
-end
-
----@type fun(cluster: table, params: table?, extra: table?): table[], string
-function planner.run(cluster, params, extra)
-  local plan = planner.begin(cluster, params, extra)
-  repair_and_drain(plan)
-  for _, goal in ipairs(plan.goals) do
-    move_forbidden(plan, goal)
-  end
-  for _, goal in ipairs(plan.goals) do
-    improve(plan, goal)
-  end
-  return finish(plan)
+  return plan.intents, report.finish(plan, unexamined)
 end
 
 return planner

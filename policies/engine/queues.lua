@@ -134,7 +134,7 @@ function queues.find(q, m)
 end
 
 ---Unreplicated partitions take equal members in the order of their ids, from the member `first` on.
----@type fun(plan: engine.Plan, targets: engine.Member[], total: integer, first: engine.Member): engine.Queues
+---@type fun(plan: engine.Placement, targets: engine.Member[], total: integer, first: engine.Member): engine.Queues
 function queues.new(plan, targets, total, first)
   local members, copies, by_site, list = {}, plan.copies, {}, {}
   local counter = copies > 1 and "replicas" or "singles"

@@ -3,77 +3,90 @@
 --
 -- The view names a former owner only while it is registered, so nothing here ever waits for one.
 
+local budget = require "engine.budget"
+local changes = require "engine.changes"
 local model = require "engine.model"
+local objections = require "engine.objections"
+local search = require "engine.search"
+local slots = require "engine.slots"
 
 local returns = {}
 
--- Returns the shard with its owner and its former owner, if nothing but a goal could keep it from returning.
-local function find_returnable(plan, at)
+---Returns the shard's move to its former owner, if nothing but a goal could keep it from returning.
+---@type fun(plan: engine.Plan, at: engine.PartitionName): engine.Move?
+local function find_return(plan, at)
   local p = model.find(plan, at.topic, at.partition)
-  local from, home = p and p.leader, p and p.former_owner
-  model.charge(plan, 60)
-  if p and from and home and from.eligible and home.eligible and home.responsive
-    and not model.immovable(plan, p, from) then
-    return p, from, home
+  budget.charge(plan.budget, 60)
+  if not p then
+    return nil
   end
+  local from = p.leader
+  local home = p.former_owner
+  if from and home and from.eligible and home.eligible and home.responsive
+    and not objections.immovable(plan, p, from) then
+    return { p = p, from = from, to = home, reason = home.id .. " has come back, and had this shard before" }
+  end
+  return nil
 end
 
-local function describe(home)
-  return home.id .. " has come back, and had this shard before"
-end
-
--- One return can make room for another, so this repeats until no more is permitted.
+---One return can make space for another, so this repeats until no more is permitted.
+---@type fun(plan: engine.Plan, shards: engine.PartitionName[])
 local function move_home(plan, shards)
   repeat
-    local moving = plan.moving
-    for at in model.rotate(plan, shards) do
-      local p, from, home = find_returnable(plan, at)
-      if p and plan.slots > 0 and not model.objection(plan, p, from, home) then
-        model.move(plan, p, from, home, describe(home))
+    local moving = plan.slots.moving
+    for at in search.rotate(plan, shards) do
+      local move = find_return(plan, at)
+      if move and plan.slots.moves > 0 and not objections.to_move(plan, move.p, move.from, move.to) then
+        changes.move(plan, move, plan.cause)
       end
     end
-  until plan.moving == moving or not model.is_open(plan)
+  until plan.slots.moving == moving or not search.is_open(plan)
 end
 
--- Lists the shards on a worker that are not its own.
+---Lists the shards on a worker that are not its own.
+---@type fun(plan: engine.Plan, home: engine.Member): engine.Partition[]
 local function list_guests(plan, home)
   local guests = {}
   for record in plan.cluster:owned(home.id) do
-    if plan.work <= 0 then
+    if plan.budget.work <= 0 then
       break
     elseif record.former_owner_id ~= home.id then
       table.insert(guests, model.partition(plan, record.topic, record.partition, record))
     end
-    model.charge(plan, 100)
+    budget.charge(plan.budget, 100)
   end
   return guests
 end
 
--- Prefers a guest for which the exchange is a return too.
-local function choose_guest(plan, guests, p, from, home)
+---Prefers a guest for which the exchange is a return too.
+---@type fun(plan: engine.Plan, guests: engine.Partition[], move: engine.Move): engine.Partition?
+local function choose_guest(plan, guests, move)
+  local from = assert(move.from)
+  local home = move.to
   local chosen
   for _, q in ipairs(guests) do
     local is_better = not chosen or q.former_owner == from and chosen.former_owner ~= from
-    model.charge(plan, 20)
-    if is_better and q.topic == p.topic and not model.immovable(plan, q, home)
-      and not model.objection(plan, p, from, home, q) and not model.objection(plan, q, home, from, p) then
+    budget.charge(plan.budget, 20)
+    if is_better and q.topic == move.p.topic and not objections.immovable(plan, q, home)
+      and not objections.to_move(plan, move.p, from, home, q)
+      and not objections.to_move(plan, q, home, from, move.p) then
       chosen = q
     end
   end
   return chosen
 end
 
--- A worker may already have its share, of other shards than its own. An exchange keeps the balance.
+---A worker may already have its share, of other shards than its own. An exchange keeps the balance.
+---@type fun(plan: engine.Plan, shards: engine.PartitionName[])
 local function exchange(plan, shards)
   local guests = {}
-  for at in model.rotate(plan, shards) do
-    local p, from, home = find_returnable(plan, at)
-    if p and plan.slots >= 2 then
-      guests[home] = guests[home] or list_guests(plan, home)
-      local q = choose_guest(plan, guests[home], p, from, home)
-      if q then
-        model.move(plan, p, from, home, describe(home))
-        model.move(plan, q, home, from, ("in exchange for %s/%d"):format(p.topic, p.partition))
+  for at in search.rotate(plan, shards) do
+    local move = find_return(plan, at)
+    if move and not slots.refuse_count(plan, 2) then
+      guests[move.to] = guests[move.to] or list_guests(plan, move.to)
+      local guest = choose_guest(plan, guests[move.to], move)
+      if guest then
+        changes.exchange(plan, move, guest)
       end
     end
   end
@@ -88,38 +101,16 @@ function returns.returns(plan, goal)
     return
   end
   plan.pending_returns = goal
+  goal.cause = "balance"
   function goal.cost(_, p, m)
     return p.former_owner and p.former_owner ~= m and 1 or 0
   end
   function goal.return_shards()
     move_home(plan, shards)
-    if plan.moving == 0 then
+    if plan.slots.moving == 0 then
       exchange(plan, shards)
     end
   end
-end
-
----Makes a shard without an owner prefer its former one, until that worker has its share of the topic.
----@type fun(plan: engine.Plan, topic: table, partitions: integer[])
-function returns.prepare_placement(plan, topic, partitions)
-  local former_owners = {}
-  for _, number in ipairs(partitions) do
-    local record = plan.cluster:assignment(topic.name, number)
-    former_owners[number] = record and record.former_owner_id
-  end
-  if not next(former_owners) then
-    return
-  end
-  local function cost(_, p, m)
-    local id = former_owners[p.partition]
-    local has_share = (m.placed or 0) >= topic.partitions * m.weight / plan.target_count
-    if has_share then
-      return 2
-    end
-    return id and id ~= m.id and 1 or 0
-  end
-  plan.former_owners = former_owners
-  table.insert(plan.costs, { name = "former_owner", cost = cost })
 end
 
 return returns

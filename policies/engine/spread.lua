@@ -1,8 +1,10 @@
 --!veena 2
 -- The field `spreads`: the replicas of a partition are in different failure domains.
 
+local budget = require "engine.budget"
 local fleet = require "engine.fleet"
 
+---@type engine.ReplicaHook
 local function site_cost(_, p, m, from)
   local members, site, peers = p.members, m.site, 0
   if m.lacks_site and m ~= from and #members > (from and 1 or 0) then
@@ -21,6 +23,7 @@ local function plan_moves(plan)
 end
 
 -- A name must be unique only within the level above, and members without an inner tag share a domain.
+---@type fun(plan: engine.Plan, tags: string[]): fun(m: engine.Member): string|false
 local function new_domains(plan, tags)
   local domains = {}
   return function(m)
@@ -51,7 +54,7 @@ return function(plan, goal)
     for _, other in ipairs(own and p.members or {}) do
       peers = peers + (other ~= from and domain(other) == own and 1 or 0)
     end
-    plan.work = plan.work - 80
+    budget.charge(plan.budget, 80)
     return peers
   end
   -- A plan looks only where another domain is free, and an audit everywhere.
@@ -60,7 +63,7 @@ return function(plan, goal)
     for _, m in ipairs(plan.members) do
       domains[m.id] = domain(m) or nil
     end
-    plan.work = plan.work - 40 * #plan.members
+    budget.charge(plan.budget, 40 * #plan.members)
     return plan.cluster:find{ rule = plan.is_audit and "shared" or "crowded", domains = domains }
   end
 end

@@ -6,68 +6,131 @@ local model = require "engine.model"
 
 local survey = {}
 
-local SLICE = 4000      -- partitions of one member to read at a time
-local SLOT_TOPICS = 16  -- topics in a slice for each move slot
-local NOISE = 0.001     -- differences below this fraction of a disk are not worth a move
+---@class engine.PlanSurvey
+---@field survey engine.Survey nil until survey.read
+---@field pools engine.Pool[]
+---@field pool_of table<string, engine.Pool> by name
+---@field slices integer
+---@field slice integer the one that the searches read now; see search.each_slice
+---@field is_large boolean one pass cannot read all partitions
+
+---The result of cluster:survey, which README.md describes.
+---@class engine.Survey
+---@field mean number
+---@field mean_bytes number
+---@field moved_at number
+---@field members { load: number, bytes: number, lightest: number, barred: table<any, boolean> }[]
+---@field lacking engine.Sample
+---@field crowded engine.Sample
+---@field shared engine.Sample
+---@field misplaced engine.Sample
+---@field displaced engine.Sample
+---@field skewed { topic: string, from: string, to: string }[]
+
+---@class engine.Sample
+---@field [integer] engine.PartitionName
+---@field total? integer
+
+---The eligible members that share a pool.
+---@class engine.Pool
+---@field [integer] engine.Member
+---@field mean number their load, divided by their size
+---@field noise number a difference in bytes that is not worth a move
+
+local SLICE = 4000     -- partitions of one member to read at a time
+local SLOT_TOPICS = 16 -- topics in a slice for each move slot
+local NOISE = 0.001    -- of a disk
 
 ---Divides the topics into slices. Few slots need few topics to choose from, so the slices are thinner then.
----@type fun(plan: engine.Plan, slots: integer)
-function survey.set_slices(plan, slots)
+---@type fun(plan: engine.Plan, slot_count: integer)
+function survey.set_slices(plan, slot_count)
   local most = 0
-  for _, m in ipairs(plan.members) do
-    most, m.slice = math.max(most, m.singles + m.replicas), nil
-  end
-  local thin = math.min(most, plan.cluster:overview().topics) // (SLOT_TOPICS * math.max(slots, 8))
-  plan.slices, plan.is_large = math.max(most // SLICE + 1, thin), most * #plan.members > SLICE
-  plan.slice = plan.seed % plan.slices + 1
-end
-
--- Sets each member's `disk_bytes` and returns the mean, or nil if no capacity is known. An unreported disk is assumed
--- to be as full as the others, within the range of their sizes, so that a missing report causes no moves.
-local function estimate_disks(pool)
-  local least, most, total, load, mean = math.huge, 0, 0, 0, 0
-  for _, m in ipairs(pool) do
-    if (m.capacity or 0) > 0 then
-      m.disk_bytes, total, load = m.capacity, total + m.capacity, load + m.load
-      least, most = math.min(least, m.disk_bytes), math.max(most, m.disk_bytes)
+  local members = plan.members
+  local holdings = plan.holdings
+  for i = 1, #members do
+    local m = members[i]
+    local held = m.singles + m.replicas
+    if held > most then
+      most = held
+    end
+    if holdings[m] then
+      holdings[m].slice = nil
     end
   end
-  for _, m in ipairs(total > 0 and pool or {}) do
+  local thin = math.min(most, plan.cluster:overview().topics) // (SLOT_TOPICS * math.max(slot_count, 8))
+  plan.slices = math.max(most // SLICE + 1, thin)
+  plan.slice = plan.seed % plan.slices + 1
+  plan.is_large = most * #members > SLICE
+end
+
+---Sets each member's `disk_bytes` and returns the mean, or nil if no capacity is known. An unreported disk is assumed
+---to be as full as the others, within the range of their sizes, so that a missing report causes no moves.
+---@type fun(pool: engine.Pool): number?
+local function estimate_disks(pool)
+  local least = math.huge
+  local most = 0.0
+  local total = 0.0
+  local load = 0.0
+  for _, m in ipairs(pool) do
+    local capacity = m.capacity or 0
+    if capacity > 0 then
+      m.disk_bytes = capacity
+      total = total + capacity
+      load = load + m.load
+      least = math.min(least, capacity)
+      most = math.max(most, capacity)
+    end
+  end
+  if total == 0 then
+    return nil
+  end
+  local mean = 0.0
+  for _, m in ipairs(pool) do
     m.disk_bytes = m.disk_bytes or math.max(least, math.min(most, total * m.load / math.max(load, 1)))
     mean = mean + m.disk_bytes / #pool
   end
-  return total > 0 and mean or nil
+  return mean
 end
 
--- Sets each member's `size`, by which its load is divided. Bytes go by disk capacity, unless there are weights.
+---Sets each member's `size`, by which its load is divided. Bytes go by disk capacity, unless there are weights.
+---@type fun(plan: engine.Plan, pool: engine.Pool)
 local function set_sizes(plan, pool)
-  local capacity = plan.options.metric == "bytes" and plan.survey.mean > 0 and estimate_disks(pool)
-  for _, m in ipairs(capacity and not plan.weighted and pool or {}) do
-    m.size = m.disk_bytes / capacity
+  local mean_capacity = plan.options.metric == "bytes" and plan.survey.mean > 0 and estimate_disks(pool)
+  if mean_capacity and not plan.weighted then
+    for _, m in ipairs(pool) do
+      m.size = m.disk_bytes / mean_capacity
+    end
   end
-  pool.noise = (capacity or 0) * NOISE
+  pool.noise = (mean_capacity or 0) * NOISE
   pool.mean = fleet.mean(pool, "load", "size")
 end
 
 ---Adds the counts over all partitions and groups the eligible members into pools, once. Returns the survey.
----@type fun(plan: engine.Plan): table
+---@type fun(plan: engine.Plan): engine.Survey
 function survey.read(plan)
-  if not plan.survey then
-    plan.survey, plan.pools, plan.pool_of = model.totals(plan), {}, {}
-    for i, m in ipairs(plan.members) do
-      local row = plan.survey.members[i]
-      m.load, m.lightest, m.barred = row.load, row.lightest, row.barred
+  if plan.survey then
+    return plan.survey
+  end
+  plan.survey = model.totals(plan)
+  plan.pools = {}
+  plan.pool_of = {}
+  for i, m in ipairs(plan.members) do
+    local row = plan.survey.members[i]
+    m.load = row.load
+    m.lightest = row.lightest
+    m.barred = row.barred
+  end
+  for _, m in ipairs(plan.eligible) do
+    local pool = plan.pool_of[m.pool]
+    if not pool then
+      pool = { mean = 0, noise = 0 }
+      plan.pool_of[m.pool] = pool
+      table.insert(plan.pools, pool)
     end
-    for _, m in ipairs(plan.eligible) do
-      if not plan.pool_of[m.pool] then
-        plan.pool_of[m.pool] = {}
-        plan.pools[#plan.pools + 1] = plan.pool_of[m.pool]
-      end
-      table.insert(plan.pool_of[m.pool], m)
-    end
-    for _, pool in ipairs(plan.pools) do
-      set_sizes(plan, pool)
-    end
+    pool[#pool + 1] = m
+  end
+  for _, pool in ipairs(plan.pools) do
+    set_sizes(plan, pool)
   end
   return plan.survey
 end

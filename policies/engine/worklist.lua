@@ -4,9 +4,35 @@
 -- One run can examine only a part of a large cluster. The core therefore keeps a list of *items*, each a range of one
 -- topic's partitions, which the rebalance and the audit share. src/control/view/worklist.h describes their states.
 
+local budget = require "engine.budget"
 local model = require "engine.model"
 
 local worklist = {}
+
+---The part of the list that this run has examined.
+---@class engine.Batch
+---@field checks engine.Check[]
+---@field items engine.Item[]
+---@field left table<string, integer> by state, the partitions that it has not examined
+---@field is_whole? boolean
+
+---@class engine.Check
+---@field goal engine.Goal
+---@field hook "allowed"|"forbids"|"cost"|"leader_cost"
+
+---@class engine.Item
+---@field topic string
+---@field first integer
+---@field count integer
+---@field position integer
+---@field state string
+---@field found engine.Finding[]
+---@field is_moving? boolean
+
+---@class engine.Finding: engine.PartitionName
+---@field check engine.Check
+---@field is_unmet any
+---@field hook_error? string
 
 local STATES = { "changed", "open", "stale", "blocked", "settled" } -- in order of urgency
 local PENDING = { "changed", "open", "stale" }
@@ -18,8 +44,9 @@ local SKIP_COST = 2   -- An item to which no goal applies counts as this many pa
 
 local function on_any_replica(test)
   return function(plan, goal, p)
-    for _, m in ipairs(p.members) do
-      if test(plan, goal, p, m) then
+    local members = p.members
+    for i = 1, #members do
+      if test(plan, goal, p, members[i]) then
         return true
       end
     end
@@ -37,13 +64,7 @@ local TESTS = {
   end,
 }
 
--- In a goal of a released policy, a cost may be meant only for targets.
-local function has_costs_to_check(goal)
-  local enforce = require "engine.enforce"
-  local run = goal.plan or goal.transfers
-  return not goal.is_released or goal.problem or run == enforce.moves or run == enforce.transfers
-end
-
+---@type fun(plan: engine.Plan): engine.Check[]
 local function list_checks(plan)
   local checks = {}
   local function add(goal, hook, is_needed)
@@ -55,14 +76,15 @@ local function list_checks(plan)
   for _, goal in ipairs(plan.goals) do
     if goal.has_hooks and not goal.suspects then
       add(goal, "forbids", goal.is_hard or goal.forbids_holder)
-      add(goal, "cost", goal.cost and has_costs_to_check(goal))
-      add(goal, "leader_cost", goal.leader_cost and has_costs_to_check(goal))
+      add(goal, "cost", goal.cost and not goal.guides_only)
+      add(goal, "leader_cost", goal.leader_cost and not goal.guides_only)
     end
   end
   return checks
 end
 
 -- Adds the item's partitions that fail the check to `item.found`. Returns false if the goal does not apply.
+---@type fun(plan: engine.Plan, check: engine.Check, item: engine.Item): boolean
 local function run_check(plan, check, item)
   local goal, test, planning = check.goal, TESTS[check.hook], plan.goal
   if goal.applies and not goal.applies(plan, item.topic) and not goal.held_topics[item.topic] then
@@ -78,7 +100,7 @@ local function run_check(plan, check, item)
         { topic = item.topic, partition = number, check = check, is_unmet = is_unmet, hook_error = hook_error })
     end
     item.is_moving = item.is_moving or p.busy
-    if plan.work < -model.WORK and not plan.is_audit then
+    if plan.budget.work < -budget.ALLOWANCE and not plan.is_audit then
       break -- A very slow hook must not exhaust the budget that repairs need too.
     end
   end
@@ -90,6 +112,7 @@ end
 
 -- Examines items until about `limit` partitions are done, and returns that number. It always takes one item, so that
 -- urgent work cannot starve a queue.
+---@type fun(plan: engine.Plan, batch: engine.Batch, state: string, queue: table, limit: integer): integer
 local function examine_queue(plan, batch, state, queue, limit)
   local used, left = 0, queue.partitions
   for _, item in ipairs(queue) do
@@ -101,7 +124,7 @@ local function examine_queue(plan, batch, state, queue, limit)
     table.insert(batch.items, item)
     used = used + (applies and item.count or math.min(item.count, SKIP_COST))
     left = left - item.count
-    if used >= limit or plan.work <= 0 then
+    if used >= limit or plan.budget.work <= 0 then
       break
     end
   end
@@ -109,6 +132,7 @@ local function examine_queue(plan, batch, state, queue, limit)
   return used
 end
 
+---@type fun(plan: engine.Plan, batch: engine.Batch)
 local function examine(plan, batch)
   local names, total = {}, 0
   for i, check in ipairs(batch.checks) do
@@ -132,15 +156,14 @@ local function examine(plan, batch)
 end
 
 -- Examining has its own allowance of work, so that the goal which asks first can still plan.
+---@type fun(plan: engine.Plan, run: fun(plan: engine.Plan, batch: engine.Batch), batch: engine.Batch)
 local function with_own_work(plan, run, batch)
-  local work, allowance = plan.work, 2 * model.WORK * math.min(math.max(#batch.checks, 1), 2)
-  plan.work = allowance
-  run(plan, batch)
-  plan.work, plan.spent = work, plan.spent + allowance - plan.work
+  local allowance = 2 * budget.ALLOWANCE * math.min(math.max(#batch.checks, 1), 2)
+  budget.run_apart(plan.budget, allowance, function() run(plan, batch) end)
 end
 
 ---Examines the most urgent items, once in a run. Each has the partitions that were `found`, with their `check`.
----@type fun(plan: engine.Plan): { items: table[], checks: table[], left: table<string, integer>, is_whole: boolean? }
+---@type fun(plan: engine.Plan): engine.Batch
 function worklist.read(plan)
   if not plan.batch then
     plan.batch = { checks = list_checks(plan), items = {}, left = {} }
@@ -152,6 +175,7 @@ function worklist.read(plan)
 end
 
 -- A released goal's own `plan` may turn out to need a check that list_checks has left out.
+---@type fun(plan: engine.Plan, batch: engine.Batch, goal: engine.Goal, hook: string): engine.Check
 local function find_check(plan, batch, goal, hook)
   for _, check in ipairs(batch.checks) do
     if check.goal == goal and check.hook == hook then
@@ -169,7 +193,7 @@ local function find_check(plan, batch, goal, hook)
 end
 
 ---Returns lists of the partitions for which a hook of the goal is not met. The most urgent list comes first.
----@type fun(plan: engine.Plan, goal: engine.Goal, hook: string): table[][]
+---@type fun(plan: engine.Plan, goal: engine.Goal, hook: string): engine.Sample[]
 function worklist.suspects(plan, goal, hook)
   local batch, lists, state = worklist.read(plan), {}, nil
   local check = find_check(plan, batch, goal, hook)
@@ -193,20 +217,22 @@ end
 -- ---- the results ----
 
 -- A cost without a `problem` is only a preference. It is at its best once the rebalance finds no cheaper member.
+---@type fun(plan: engine.Plan, item: engine.Item): boolean
 local function has_violation(plan, item)
   for _, at in ipairs(item.found) do
     local goal, hook = at.check.goal, at.check.hook
-    if at.hook_error or hook == "allowed" or hook == "forbids" or goal.problem or plan.obstacles[goal.name] then
+    if at.hook_error or hook == "allowed" or hook == "forbids" or goal.problem or plan.outcome.obstacles[goal.name] then
       return true
     end
   end
   return false
 end
 
+---@type fun(plan: engine.Plan, item: engine.Item): string
 local function next_state(plan, item)
   if not item.found[1] then
     return item.is_moving and "open" or "settled" -- The move may yet be refused or aborted.
-  elseif plan.is_audit or plan.moving > 0 or plan.intents[1] then
+  elseif plan.is_audit or plan.slots.moving > 0 or plan.intents[1] then
     -- This run does not show that no correction exists, so only an earlier conclusion can stand.
     local is_concluded = item.state == "blocked" or item.state == "settled" and not has_violation(plan, item)
     return is_concluded and item.state or "open"
@@ -218,7 +244,8 @@ end
 ---blocked ones that this run did not get to.
 ---@type fun(plan: engine.Plan): integer, integer
 function worklist.finish(plan)
-  local batch, pending = plan.batch, 0
+  local batch = assert(plan.batch)
+  local pending = 0
   for _, item in ipairs(batch.items) do
     plan.cluster:examined(item.position, next_state(plan, item))
   end

@@ -5,15 +5,27 @@ local release = require "cluster.release"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 local SEEDS = os.getenv("SCALE") == "full" and 12 or 2
--- Loading the engine's source is a fixed part of each run. It is far below either budget.
-local GROWTH, LOADING = 1.05, 20000
+local GROWTH = 1.03 -- of the instructions that the sandbox counts in any one decision
+-- 0.6.0 takes any two opposite moves for an exchange, even if different goals plan them, and lets the second exceed
+-- its members' share of the slots. These runs part there.
+local FALSE_EXCHANGES = {
+	["released goal, urgent true, seed 29002"] = "released goal, urgent true, seed 29002, pass 4 rebalance",
+	["released goal, urgent true, seed 29009"] = "released goal, urgent true, seed 29009, pass 9 rebalance",
+}
 
 -- Returns the decisions of one part of plans/trace.lua, each with its `instructions` and its `text`.
 local function trace(program, part)
 	local decisions = {}
 	local output = release.run("%s run tests/compat/plans/trace.lua %s %s %d", program, release.tree, part, SEEDS)
+	local parted_run
 	for instructions, text in output:gmatch("(%d+) ([^\n]*)") do
-		table.insert(decisions, { instructions = tonumber(instructions), text = text })
+		local run = text:match("^.-seed %d+")
+		if FALSE_EXCHANGES[run] == text:match("^[^:]*") then
+			parted_run = run
+		end
+		if run ~= parted_run then
+			table.insert(decisions, { instructions = tonumber(instructions), text = text })
+		end
 	end
 	return decisions
 end
@@ -27,7 +39,7 @@ describe("the decisions of 0.6.0", function()
 			assert(#old >= SEEDS)
 			for i, decision in ipairs(old) do
 				assert.equal(decision.text, new[i] and new[i].text)
-				assert(new[i].instructions <= decision.instructions * GROWTH + LOADING,
+				assert(new[i].instructions <= decision.instructions * GROWTH,
 					("%d instructions instead of %d: %s"):format(new[i].instructions, decision.instructions, decision.text))
 			end
 			assert.equal(#old, #new)

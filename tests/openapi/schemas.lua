@@ -157,7 +157,7 @@ return {
 	policy_trial = [[intents:trial_intent[] refused:trial_refusal[] logs:string[] reason? instructions:uint index:uint
 		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[]
 		params?:any{} defaults?:any{} simulation?:any{} worker_page_tokens?:string[] offline?:bool
-		not_called? file_modules?:string{} fault_trial?:fault_trial]],
+		summary? not_called? file_modules?:string{} fault_trial?:fault_trial]],
 	fault_trial = "members:fault_verdicts[] untried:uint",
 	fault_verdicts = "member silent slow crashed stopped",
 	trial_intent = "+policy_intent pass?:uint",
@@ -165,7 +165,7 @@ return {
 	decision_list = "decisions:decision[]",
 	decision = [[id kind:policy_kind at:uint index:uint term:uint policy_version:uint source trigger duration_ms:number
 		repeated?:uint topic? reason intents:decision_intent[] left_out?:uint has_view:bool saw?:any{}
-		logs?:string[] ]],
+		logs?:string[] summary?]],
 	policy_intent = [[topic? partition?:int from? to? abort?:bool leader? member? dead?:bool remove?:bool
 		replicas?:string[] reason? goal? rule? measure? for_s?:number floor?:uint]],
 	decision_intent = "+policy_intent outcome code? index?:uint",

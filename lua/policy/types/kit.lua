@@ -155,6 +155,9 @@ local KIT = [[
 ---@field passes integer
 ---@field max_moves integer
 ---@field reason string
+---@field state? string how the last pass of the engine has ended
+---@field summary? string the reason in words for people, if those differ
+---@field obstacles? { goal: string, code: string, name: string?, reason: string, summary: string }[]
 ---@field quorum boolean
 ---@field aborts integer with realistic brokers
 ---@field seconds number with realistic brokers

@@ -84,6 +84,7 @@ static LUA_JUMPS void plan_read(lua_State *L, int list, struct arena *a, struct 
 			luaL_error(L, "plan: returned a table that is not a list");
 	}
 	out->reason = lua_copy_text(L, list + 1, a, PLAN_REASON_MAX);
+	out->outcome = view_read_outcome(L, list + 1, a);
 }
 
 /* ---- what the core makes of it ---- */

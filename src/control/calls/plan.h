@@ -10,6 +10,7 @@
 #include "base/arena.h"
 #include "control/calls/allowed.h"
 #include "control/view/view.h"
+#include "control/view/view_outcome.h"
 #include "fsm/partitions/assignments.h"
 #include "model/entry.h"
 
@@ -39,6 +40,7 @@ struct plan_result {
 	struct plan_intent *items;
 	size_t count;
 	struct str reason;
+	struct view_outcome outcome;
 };
 
 /* What stands against an intent about copies; NULL: nothing. `set` is what the partition has.

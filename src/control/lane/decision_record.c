@@ -126,6 +126,7 @@ void decision_begin_plan(struct passes *p, const struct plan_result *plan, uint6
 		.began_ns = began_ns,
 		.topic = STR_LIT(""),
 		.reason = plan->reason,
+		.outcome = plan->outcome,
 		.items = items,
 		.count = plan->count,
 		.put_calls = put_plan,

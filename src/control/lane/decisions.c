@@ -70,7 +70,7 @@ struct packing {
 
 static size_t text_bytes(const struct decision_draft *f, size_t count)
 {
-	size_t n = f->topic.len + f->reason.len + f->logs.len + f->leader.len + 4;
+	size_t n = f->topic.len + f->reason.len + f->outcome.summary.len + f->logs.len + f->leader.len + 5;
 	for (size_t i = 0; i < count; i++) {
 		const struct decision_intent *in = &f->items[i];
 		n += in->topic.len + in->member.len + in->from.len + in->reason.len + in->rule.len + 5;
@@ -117,6 +117,7 @@ static void copy_texts(struct decision *x, const struct decision_draft *f)
 	x->topic = pack(&p, f->topic);
 	x->logs = pack(&p, f->logs);
 	x->reason = pack(&p, f->reason);
+	x->summary = pack(&p, f->outcome.summary);
 	x->leader = pack(&p, f->leader);
 	for (size_t i = 0; i < x->count; i++) {
 		const struct decision_intent *in = &f->items[i];
@@ -416,6 +417,9 @@ static void put_decision(struct json_writer *w, const struct decision *x, bool w
 	if (topic.len > 0)
 		json_field_str(w, "topic", topic);
 	json_field_str(w, "reason", text_at(x, x->reason));
+	const struct str summary = text_at(x, x->summary);
+	if (summary.len > 0)
+		json_field_str(w, "summary", summary);
 	json_key(w, "intents");
 	json_begin_array(w);
 	for (size_t i = 0; i < x->count; i++) {

@@ -18,6 +18,7 @@
 #include "codec/field.h"
 #include "control/policy/policy.h"
 #include "control/view/view.h"
+#include "control/view/view_outcome.h"
 #include "service/hooks.h"
 
 #define DECISIONS_MAX 10000
@@ -60,8 +61,9 @@ struct decision_draft {
 	struct policy_origin by;
 	struct str topic; /* that it is about; "" = the cluster */
 	struct str reason;
-	struct str leader; /* of the partition that a failover's `reason` is about */
-	struct str logs;   /* lines that the policy wrote */
+	struct view_outcome outcome; /* of a rebalance */
+	struct str leader;           /* of the partition that a failover's `reason` is about */
+	struct str logs;             /* lines that the policy wrote */
 	const struct decision_intent *items;
 	size_t count;
 	const struct cluster_view *view;

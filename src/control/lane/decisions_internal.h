@@ -28,10 +28,10 @@ struct decision {
 	raft_term term;
 	uint64_t version; /* of a pushed policy; else 0 */
 	const char *trigger;
-	struct kept_intent *items;    /* they begin the memory of all texts */
-	void *saw;                    /* JSON, compressed; NULL: not kept */
-	uint32_t saw_bytes, bytes;    /* of these two */
-	uint32_t topic, reason, logs; /* as those of an intent */
+	struct kept_intent *items;             /* they begin the memory of all texts */
+	void *saw;                             /* JSON, compressed; NULL: not kept */
+	uint32_t saw_bytes, bytes;             /* of these two */
+	uint32_t topic, reason, summary, logs; /* as those of an intent */
 	uint32_t leader;
 	uint32_t count, left_out;
 	uint32_t duration_us, repeated;

@@ -10,13 +10,18 @@
 
 /* A module that is not listed, and that none of these requires while it loads, is loaded by each call that needs it. */
 static const char *const placement_modules[] = {
-	"engine",         "engine.fleet",     "engine.goals", "engine.deal",
-	"engine.queues",  "engine.shortlist", "engine.place", "engine.spread",
-	"shipped.layout", "compat.params",    NULL,
+	"engine",         "engine.budget", "engine.fleet",   "defaults.rebalance", "compat.fleet_params",
+	"engine.options", "engine.goals",  "engine.deal",    "engine.queues",      "engine.shortlist",
+	"engine.place",   "engine.spread", "shipped.layout", "compat.params",      NULL,
 };
 static const char *const rebalance_modules[] = {
-	"engine",         "engine.planner", "engine.constraints", "engine.counts", "engine.leaders", "engine.load",
-	"engine.returns", "engine.spread",  "engine.enforce",     "engine.audit",  "shipped.layout", NULL,
+	"engine",          "engine.planner",
+	"engine.exposure", "engine.drains",
+	"engine.counts",   "engine.leaders",
+	"engine.load",     "engine.exchanges",
+	"engine.returns",  "engine.spread",
+	"engine.enforce",  "engine.audit",
+	"shipped.layout",  NULL,
 };
 
 static const char *const failover_modules[] = { "engine", "engine.goals", "shipped.layout", NULL };
@@ -24,9 +29,9 @@ static const char *const failover_modules[] = { "engine", "engine.goals", "shipp
 static LUA_JUMPS void preload(lua_State *L, const char *const *names)
 {
 	const struct policy_held *v = lua_touserdata(L, 1);
-	sandbox_precompile(L, v->chunk, (struct str){ (const char *)v->text.data, v->text.len });
 	for (; *names; names++)
 		sandbox_preload(L, *names);
+	sandbox_precompile(L, v->chunk, (struct str){ (const char *)v->text.data, v->text.len });
 	cluster_view_push_metatable(L);
 }
 

@@ -2,6 +2,7 @@
  *
  *   shipped.KIND       policies/KIND.lua
  *   engine, engine.X   policies/engine/init.lua, policies/engine/X.lua
+ *   defaults.KIND      policies/KIND.lua again, as an instance that no policy has changed
  *   rules.X            policies/rules/X.lua
  *   lib.schema_X       policies/schema/X.lua
  *   lib.X, compat.X    policies/compat/X.lua
@@ -79,6 +80,8 @@ static struct str find_source(const struct str_map *lib, struct str name, bool i
 		return find_file("engine/", name);
 	if (strip(&name, "rules."))
 		return find_file("rules/", name);
+	if (strip(&name, "defaults."))
+		return find_file("", name);
 	if (strip(&name, "compat."))
 		return find_file("compat/", name);
 	if (strip(&name, "shipped.")) {

@@ -218,7 +218,8 @@ static LUA_JUMPS int push_function(lua_State *L, const char *name, struct str so
 	if (api == 0)
 		luaL_error(L, "%s:1: unknown policy API; expected '--!veena 1' or '--!veena 2'", name);
 	luaL_checkstack(L, LUA_MINSTACK, name);
-	sandbox_charge_bytes(L, source.len);
+	if (!shipped_bytecode_has(name, source)) /* Its comments must not cost a stored policy its budget. */
+		sandbox_charge_bytes(L, source.len);
 	if (!take_precompiled(L, source))
 		compile(L, name, source_without_bom(source), api);
 	if (coverage_is_on())

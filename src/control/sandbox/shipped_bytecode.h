@@ -10,5 +10,7 @@
 /* Pushes the module as a function, if `source` is the embedded text of the module `name`. Otherwise it pushes nothing
  * and returns false, as it does if Lua rejects the bytecode after a cross build. */
 bool shipped_bytecode_push(lua_State *L, const char *name, struct str source);
+/* Is this one of those modules? */
+bool shipped_bytecode_has(const char *name, struct str source);
 
 #endif /* CONTROL_SANDBOX_SHIPPED_BYTECODE_H */

@@ -185,8 +185,10 @@ uint64_t spec_decisions_add(struct spec_decisions *d, const struct decision_draf
 		keep_reviews(&out);
 	else
 		keep_intents(&out);
-	if (draft->kind == POLICY_REBALANCE)
+	if (draft->kind == POLICY_REBALANCE) {
 		d->plan_reason = arena_str(&d->arena, draft->reason.p ? draft->reason : STR_LIT(""));
+		d->plan_outcome = view_copy_outcome(&draft->outcome, &d->arena);
+	}
 	if (draft->logs.len > 0)
 		buf_put(&d->logs, draft->logs.p, draft->logs.len);
 	buf_fini(&out.json);
@@ -224,6 +226,7 @@ void spec_decisions_push(lua_State *L, const struct spec_decisions *d)
 	lua_setfield(L, -2, "logs");
 	if (d->plan_reason.p)
 		lua_set_str(L, "reason", d->plan_reason);
+	view_set_outcome_fields(L, &d->plan_outcome);
 	if (d->reasons.len > 0) {
 		lua_push_json(L, d->reasons);
 		lua_setfield(L, -2, "reasons");

@@ -11,8 +11,9 @@ struct spec_decisions {
 	struct buf intents; /* of struct kept_intent */
 	struct buf logs;
 	struct str plan_reason; /* `p` is NULL unless the rebalance policy was called. */
-	struct str reasons;     /* a JSON object of the last review's reasons by member, or empty */
-	uint64_t count;         /* of all decisions so far, which numbers them */
+	struct view_outcome plan_outcome;
+	struct str reasons; /* a JSON object of the last review's reasons by member, or empty */
+	uint64_t count;     /* of all decisions so far, which numbers them */
 };
 
 /* As decisions_add and decisions_settle. */

@@ -195,6 +195,9 @@ static LUA_JUMPS void try_plan(lua_State *L, struct trial *t)
 		spec_end_call(L, placement);
 	}
 	set_text(L, TRY_RESULT, "reason", plan.reason);
+	lua_pushvalue(L, TRY_RESULT);
+	view_set_outcome_fields(L, &plan.outcome);
+	lua_pop(L, 1);
 	for (const struct plan_intent *in = plan.items; in < plan.items + plan.count; in++) {
 		push_intent(L, in->topic, in->partition, in->reason);
 		if (in->abort)

@@ -242,13 +242,21 @@ static LUA_JUMPS int index_partition(lua_State *L)
 	return 0;
 }
 
-/* expose(object) prepares a member or a partition of the engine for the hooks of a pushed layout. */
+/* expose(object) prepares a member or a partition of the engine for the hooks of a pushed layout.
+ * expose(object, index) makes the function `index` supply the fields that a table lacks. Unlike setmetatable, it does
+ * not make the sandbox watch every call of the run. */
 static LUA_JUMPS int view_expose(lua_State *L)
 {
 	const int object = 2;
 	struct cluster_view *v = cluster_view_check(L);
 	luaL_checktype(L, object, LUA_TTABLE);
-	if (!v->sb || lua_getmetatable(L, object))
+	if (lua_getmetatable(L, object))
+		return 0;
+	if (lua_gettop(L) == object + 1 && lua_isfunction(L, -1)) {
+		set_index(L, object);
+		return 0;
+	}
+	if (!v->sb)
 		return 0;
 	lua_pushlightuserdata(L, v);
 	const bool is_member = push_field(L, object, "id") == LUA_TSTRING;

@@ -59,7 +59,7 @@ const decisionTable = ({ decisions }) => table([...decisions].reverse(), [
   { title: "Policy", cell: (d) => d.kind },
   { title: "Subject", style: "name wide", cell: decisionSubject },
   { title: "Intents", style: "number wide", cell: (d) => count(d.intents.length + (d.left_out ?? 0)) },
-  { title: "Reason", style: "text", cell: (d) => prose(d.reason || d.intents[0]?.reason || UNKNOWN) },
+  { title: "Reason", style: "text", cell: (d) => prose(d.summary || d.reason || d.intents[0]?.reason || UNKNOWN) },
 ], "None recorded by the current leader");
 
 /** @param {Query} filter */
@@ -86,7 +86,7 @@ export function decisionsView() {
 
 /** @param {Api.Decision} d */
 const decisionDetails = (d) => [
-  card(prose(d.reason || "No reason given"), facts({
+  card(prose(d.summary || d.reason || "No reason given"), facts({
     Policy: link(href(["policies", d.kind]), d.kind), Version: d.policy_version || d.source, When: time(d.at),
     Trigger: d.trigger, Duration: `${d.duration_ms} ms`, "Log index": count(d.index), Repeated: d.repeated,
   })),

@@ -10,20 +10,20 @@ import { codeBlock, facts, loaded, notice } from "./widgets.js";
 const INTENTS_SHOWN = 100;
 
 /** @param {Api.Simulation} report */
-function conclusion({ quorum, converged, passes, reason }) {
+function conclusion({ quorum, converged, passes, reason, summary }) {
   if (!quorum) return notice("bad", "The servers would lose their quorum, so no policy could run.");
-  if (converged) return notice("info", `Converged in pass ${count(passes)}: ${reason || "no reason given"}`);
+  if (converged) return notice("info", `Converged in pass ${count(passes)}: ${summary || reason || "no reason given"}`);
   return notice("warn", `Partial result: stopped after pass ${count(passes)}. \`veena simulate\` has no time limit.`);
 }
 
-/** A report from an older command has no violations. @param {Api.Simulation} report */
-function violations({ before: { violations: before = [] }, after: { violations: after = [] } }) {
+/** A report from an older command has no violations. @param {Api.Simulation} report @param {string} noun */
+function violations({ before: { violations: before = [] }, after: { violations: after = [] } }, noun) {
   const goals = new Set([...after, ...before].map((v) => v.goal));
   return [...goals].map((goal) => {
     const [old, next] = [before, after].map((list) => list.find((v) => v.goal === goal));
     const counts = `${count(old?.partitions ?? 0)} → ${count(next?.partitions ?? 0)}`;
     return notice(next ? "warn" : "plain",
-      `Partitions that break the rule ${goal}: ${counts}${next ? `, such as ${next.example}` : ""}`);
+      `${noun} that break the rule ${goal}: ${counts}${next ? `, such as ${next.example}` : ""}`);
   });
 }
 
@@ -68,11 +68,12 @@ export function simulationResult(report) {
       "Leader changes": count(report.leader_changes), Offline: change("offline"),
       "Under-replicated": change("under_replicated"), "Rack violations": change("site_violations"),
     }),
-    violations(report),
+    violations(report, "Partitions"),
     simulationMaps(report, "broker", siteTag),
     moves > 0 && h("details", {}, h("summary", {}, plural(moves, "move")), intentTable(listed, moves - listed.length)),
     (report.workers ?? []).map((group) => [
-      h("h3", {}, workerMoves(group)), conclusion(group), violations(group), simulationMaps(group, "worker", siteTag),
+      h("h3", {}, workerMoves(group)), conclusion(group), violations(group, "Shards"),
+      simulationMaps(group, "worker", siteTag),
     ]),
   ];
 }
@@ -81,7 +82,7 @@ export function simulationResult(report) {
 export function trialResult(trial, active) {
   const intents = [...trial.refused.map(({ intent, code }) => ({ ...intent, code })), ...trial.intents];
   return [
-    notice("info", `Nothing was changed. Result: ${trial.reason || "no reason given"}`),
+    notice("info", `Nothing was changed. Result: ${trial.summary || trial.reason || "no reason given"}`),
     active && loaded(use(["map"]), "the map", (map) => placementMaps([active, trial], map)),
     intentTable(intents.slice(0, INTENTS_SHOWN), intents.length - INTENTS_SHOWN),
     trial.logs.length > 0 && codeBlock(trial.logs.join("\n")),

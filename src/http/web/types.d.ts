@@ -91,7 +91,7 @@ declare namespace Api {
   interface Decision {
     id: string; kind: string; at: number; topic?: string; reason: string; intents: Intent[]; left_out?: number;
     repeated?: number; trigger: string; source: string; policy_version: number; duration_ms: number; index: number;
-    logs?: string[];
+    logs?: string[]; summary?: string;
   }
   interface Pause { kind: string; paused: boolean; reason?: string; author?: string }
   interface Version {
@@ -103,7 +103,7 @@ declare namespace Api {
   interface Policies { kinds: string[]; policies: Policy[]; subjects?: Record<string, string> }
   interface Trial {
     intents: Intent[]; refused: { intent?: Intent; code: string }[]; logs: string[]; reason?: string;
-    warnings?: string[]; simulation?: Simulation; fault_trial?: FaultTrial;
+    warnings?: string[]; simulation?: Simulation; fault_trial?: FaultTrial; summary?: string;
   }
   interface FaultTrial { members: Record<"member" | "silent" | "slow" | "crashed" | "stopped", string>[]; untried: number }
   interface MemberScore { id: string; site?: string; state: string; replicas: number; leaders: number; bytes: number }
@@ -114,7 +114,7 @@ declare namespace Api {
   interface Simulation {
     before: Score; after: Score; moves: Intent[]; move_count?: number; bytes: number; unsized_moves: number;
     leader_changes: number; converged: boolean; quorum: boolean; passes: number; reason: string;
-    refused: Record<string, number>; workers?: (Simulation & { topics: string[] })[];
+    refused: Record<string, number>; workers?: (Simulation & { topics: string[] })[]; summary?: string;
   }
 }
 

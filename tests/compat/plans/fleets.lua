@@ -68,6 +68,10 @@ local function draw_assignment(d, traits, members, topic, number)
 	local wanted = topic.replicas or 1
 	local ids = draw_holders(d, members, traits.holders, wanted + 1)
 	local spare = #ids > wanted and table.remove(ids)
+	local target = spare and members[tonumber(spare:sub(2))]
+	if target and (target.cordoned or target.maintenance) then -- The test kit refuses a move to it.
+		spare = nil
+	end
 	local a = { topic = topic.name, partition = number, owner_id = ids[1], pinned = d:chance(traits.trouble // 8) }
 	local fault = d:chance(traits.trouble // 2) and d:roll(5)
 	if not topic.replicas then

@@ -1,0 +1,95 @@
+--!veena 2
+-- Counts the work of a decision, so that it fits the sandbox's budget on any cluster.
+--
+-- Work is an estimate of instructions, which each search charges for what it does. Every step gets an allowance of its
+-- own, so a blocked goal cannot starve the next one. The charges decide where a search stops, and with that which
+-- moves a large cluster gets.
+
+local budget = {}
+
+---@class engine.Budget
+---@field work number what is left of the current allowance. Any module may read it.
+---@field spent number the work of the earlier allowances
+---@field refunded number the work of successful searches, which was given back
+
+local ALLOWANCE = 3000000   -- for one step of a rebalance, or for one placement
+local PASS_LIMIT = 32000000 -- After this, the remaining goals wait for the next pass.
+local REFUND_LIMIT = 8e6
+
+budget.ALLOWANCE = ALLOWANCE
+-- An ordered search stops here, and leaves the second half of its allowance to a random one.
+budget.RESERVE = ALLOWANCE / 2
+
+---@return engine.Budget
+function budget.new()
+  return { work = ALLOWANCE, spent = 0, refunded = 0 }
+end
+
+---@param account engine.Budget
+---@param work number
+function budget.charge(account, work)
+  account.work = account.work - work
+end
+
+---@type fun(account: engine.Budget): boolean
+function budget.is_half_spent(account)
+  return account.work <= ALLOWANCE / 2
+end
+
+---@type fun(account: engine.Budget): boolean
+function budget.is_quarter_spent(account)
+  return account.work < ALLOWANCE * 0.75
+end
+
+---@type fun(account: engine.Budget): boolean
+function budget.is_pass_spent(account)
+  return account.spent > PASS_LIMIT
+end
+
+---Starts a new allowance.
+---@type fun(account: engine.Budget)
+function budget.renew(account)
+  account.spent = account.spent + ALLOWANCE - account.work
+  account.work = ALLOWANCE
+end
+
+---Sets what is left of the current allowance.
+---@type fun(account: engine.Budget, work: number)
+function budget.set_left(account, work)
+  account.work = work
+end
+
+---Adds to the current allowance.
+---@type fun(account: engine.Budget, work: number)
+function budget.extend(account, work)
+  account.work = account.work + work
+  account.spent = account.spent + work
+end
+
+---Gives back the work of a search that has found a move, so that a pass can fill many slots. `work` is what was left
+---before that search.
+---@type fun(account: engine.Budget, work: number)
+function budget.refund(account, work)
+  if account.refunded < REFUND_LIMIT then
+    account.refunded = account.refunded + work - account.work
+    account.work = work
+  end
+end
+
+---Returns true once the pass has planned so many moves that it cannot afford the best choice for each.
+---@type fun(account: engine.Budget): boolean
+function budget.has_refunded_much(account)
+  return account.refunded > REFUND_LIMIT / 4
+end
+
+---Calls `run` with an allowance of its own, and then continues the current one.
+---@type fun(account: engine.Budget, allowance: number, run: function)
+function budget.run_apart(account, allowance, run)
+  local work = account.work
+  account.work = allowance
+  run()
+  account.spent = account.spent + allowance - account.work
+  account.work = work
+end
+
+return budget

@@ -1,0 +1,260 @@
+--!veena 2
+-- Turns the outcome of a pass into a state and a sentence. No other module has words for an obstacle or a wait.
+--
+-- There are two sentences. The *reason* is what the policy returns. Specs and stored policies match it, so its words
+-- stay as they were released. The *summary* is for people: it speaks of workers and shards where the plan is theirs,
+-- and does not call a balance blocked that is as even as the rules allow.
+
+local fleet = require "engine.fleet"
+local obstacles = require "engine.obstacles"
+
+local report = {}
+
+---@alias engine.State
+---| "planned"    # The pass has intents.
+---| "moving"     # It has none, because moves are in flight.
+---| "no_members" # No member is eligible.
+---| "waiting"    # Time alone will end the wait.
+---| "searching"  # Further passes may find a change.
+---| "blocked"    # A goal is not met, and no permitted change helps.
+---| "limited"    # The fleet is as even as the goals and the parameters allow.
+---| "calm"       # Only repairs and drains were asked for, and none is due.
+---| "balanced"
+
+---@class engine.Words
+---@field member string
+---@field partition string
+---@field excuses_limits? boolean a balance that a goal or a parameter limits is not called blocked
+
+---@type table<string, engine.Words>
+local WORDS = {
+  released = { member = "member", partition = "partition" },
+  brokers = { member = "member", partition = "partition", excuses_limits = true },
+  workers = { member = "worker", partition = "shard", excuses_limits = true },
+}
+
+-- The sentences below have $member and $partition in place of those nouns.
+
+local OBSTACLES = {
+  in_flight = "moves in flight",
+  leaderless = "$partitions without a live owner",
+  pinned = "pinned $partitions",
+  degraded = "degraded $partitions",
+  out_of_sync = "replicas out of sync",
+  min_in_sync = "min_in_sync",
+  related = "related topics",
+  unmoved = "$partitions that have not moved",
+  no_target = "too few $members",
+  no_better_replica = "the lack of a better replica",
+  stopped = "stopped $members",
+  silent = "silent $members",
+  avoided = "avoided $members",
+  demoted = "demoted $members",
+  unreported = "missing load reports",
+  old_target = "$members with an older data_version",
+  old_leader = "leaders with an older data_version",
+  sizes = "$partition sizes",
+  unshared = "the lack of a shared $partition",
+  unsized = "$partitions without a reported size",
+  other_data = "other data",
+  unknown_metric = "an unknown metric",
+  recovery_hold = "recovery_hold",
+  records_lost = "records_lost",
+}
+
+local WAITS = {
+  recovery = "until `veena recovery finish`, replicas move only for repairs and drains",
+  on_trial = "%s was set aside until a moment ago, so it gets no leaderships yet",
+  unreported = "%s has not reported its load",
+  unreported_since_election = "%s has not reported its load since the election",
+  unsized_arrival = "%s has just received a $partition of unknown size",
+  dead_member = "%s is dead and holds %d $partitions",
+  young_average = "the average of %s has %d of %d reports",
+  silent_member = "%s is silent",
+  recent_moves = "%s is uneven, but $partitions moved recently",
+  restarting_member = "leaderships are kept for a $member that is restarting",
+  target_in_maintenance = "%s is in maintenance; the drain waits for at most %d s more",
+  target_unreported = "%s has yet to send its first load report; the drain waits for at most %d s more",
+}
+
+-- The goals that only even something out. It is no fault if an earlier goal or a parameter limits them.
+local IS_BALANCE = { load = true, replicas = true, topics = true, leaders = true, leader_load = true }
+
+---Fills in the nouns first, so that the names of members and topics stay as they are.
+---@type fun(words: engine.Words, template: string, ...: any): string
+local function phrase(words, template, ...)
+  return template:gsub("%$member", words.member):gsub("%$partition", words.partition):format(...)
+end
+
+---Without `words`, this returns the released text. A goal of 0.3.0 gets that for every candidate, so it is kept.
+---@type fun(obstacle: engine.Obstacle, words: engine.Words?): string
+function report.name_obstacle(obstacle, words)
+  if obstacle.name then
+    return obstacle.name
+  elseif words then
+    return phrase(words, OBSTACLES[obstacle.code])
+  end
+  obstacle.text = obstacle.text or phrase(WORDS.released, OBSTACLES[obstacle.code])
+  return obstacle.text
+end
+
+---@type fun(words: engine.Words, wait: engine.Wait): string
+local function describe_wait(words, wait)
+  return phrase(words, WAITS[wait.code], table.unpack(wait))
+end
+
+-- ---- the status of a drain ----
+
+---Returns the code and the message of each obstacle, as the status of a drain shows them.
+---@return table<engine.Obstacle, string[]>
+local function list_drain_obstacles()
+  return {
+    [obstacles.NO_TARGET] = { "below_replicas", "no other member can take its replica of %s; add a broker, lower the "
+      .. "topic's replicas, or decommission with --allow-fewer-replicas" },
+    [obstacles.CONSTRAINTS] = { "not_allowed", "the placement policy allows no other member for %s" },
+    [obstacles.CAPACITY] = { "disks_full",
+      "no other disk has space for %s; add a broker, free space, or raise max_disk" },
+    [obstacles.MIN_IN_SYNC] = { "below_min_in_sync",
+      "%s would reject writes without its replica; add a broker, or lower min_in_sync" },
+    [obstacles.OUT_OF_SYNC] = { "not_in_sync",
+      "its replica of %s is dropped once the others are in sync, and none is in maintenance" },
+    [obstacles.AVOIDED] = { "target_avoided",
+      "the only members that could take %s are delayed or avoided; see `veena members`" },
+    [obstacles.SILENT] = { "target_silent", "the members that could take %s send no heartbeats" },
+    [obstacles.PROTECTIONS.records_lost] = { "records_lost", "%s has lost records, and the members that could take it "
+      .. "may have an old log of it; save those logs and run `veena topics accept-loss`, or add a broker" },
+    [obstacles.PROTECTIONS.recovery_hold] = { "recovery_hold", "the members that could take %s have not reported, or "
+      .. "have a log of it that is at risk; see `veena recovery status`" },
+    [obstacles.PINNED] = { "pinned", "%s is pinned; move it by hand, or unpin it" },
+    [obstacles.LEADERLESS] = { "leaderless", "%s has no live leader to copy from" },
+  }
+end
+
+---@type fun(plan: engine.Plan, m: engine.Member, p: engine.Partition, obstacle: engine.Obstacle)
+function report.blocked_drain(plan, m, p, obstacle)
+  local name = ("%s/%d"):format(p.topic, p.partition)
+  local known = list_drain_obstacles()[obstacle]
+  if known then
+    plan.cluster:blocked(m.id, known[1], known[2]:format(name))
+  else
+    local message = ("the move of %s is blocked by %s"):format(name, report.name_obstacle(obstacle))
+    plan.cluster:blocked(m.id, "not_planned", message)
+  end
+end
+
+---@type fun(plan: engine.Plan, m: engine.Member, to: engine.Member, wait: engine.Wait)
+function report.waiting_drain(plan, m, to, wait)
+  local message = ("%s, or until %s is cordoned"):format(describe_wait(WORDS.released, wait), to.id)
+  plan.cluster:blocked(m.id, "waiting", message)
+end
+
+-- ---- the plan ----
+
+---Returns true if the note only says that a goal or a parameter works as it was meant to.
+---@type fun(note: engine.Note): boolean
+local function is_limit(note)
+  local code = note.obstacle.code
+  return IS_BALANCE[note.goal.balances] == true and (code == "goal" or code == "parameter")
+end
+
+---@type fun(words: engine.Words, note: engine.Note): string
+local function describe_note(words, note)
+  local obstacle = report.name_obstacle(note.obstacle, words)
+  return ("%s (goal %s, blocked by %s)"):format(note.subject, note.goal.name, obstacle)
+end
+
+---@type fun(words: engine.Words, notes: engine.Note[]): string
+local function describe_notes(words, notes)
+  local blocks = {}
+  local limits = {}
+  for _, note in ipairs(notes) do
+    if words.excuses_limits and is_limit(note) then
+      table.insert(limits, ("as %s allows (%s)"):format(note.obstacle.name, note.subject))
+    else
+      table.insert(blocks, describe_note(words, note))
+    end
+  end
+  local parts = {}
+  if blocks[1] then
+    table.insert(parts, "blocked: " .. table.concat(blocks, "; "))
+  end
+  if limits[1] then
+    table.insert(parts, "as even " .. table.concat(limits, ", and "))
+  end
+  return table.concat(parts, "; ")
+end
+
+---@type fun(notes: engine.Note[]): engine.State
+local function classify_notes(notes)
+  for _, note in ipairs(notes) do
+    if not is_limit(note) then
+      return "blocked"
+    end
+  end
+  return "limited"
+end
+
+---Returns the state of the pass and its sentence. The first case that applies counts.
+---@type fun(plan: engine.Plan, unexamined: integer, words: engine.Words): engine.State, string
+local function conclude(plan, unexamined, words)
+  local record = plan.outcome
+  local slots = plan.slots
+  if plan.intents[1] then
+    return "planned", phrase(words, "%d moves to balance %d $members", #plan.intents, #plan.eligible)
+  elseif record.awaited and slots.moving == 0 then
+    return "waiting", "waiting: " .. describe_wait(words, record.awaited)
+  elseif slots.moving > 0 or slots.moves <= 0 then
+    return "moving", ("%d moves are in flight"):format(slots.moving - slots.deferred)
+  elseif not plan.eligible[1] then
+    return "no_members", phrase(words, "no $member can take $partitions")
+  end
+  local notes = record.notes[1] and describe_notes(words, record.notes)
+  local so_far = notes and "; so far " .. notes or ""
+  if record.settling then
+    return "waiting", ("waiting: %s has yet to free or report disk space after recent moves%s")
+      :format(record.settling.id, so_far)
+  elseif record.unfinished_goal then
+    return "searching", ("searching: goal %s continues in the next pass%s"):format(record.unfinished_goal.name, so_far)
+  elseif unexamined > 0 then
+    return "searching", phrase(words, "searching: %d $partitions have yet to be examined%s", unexamined, so_far)
+  elseif notes then
+    return classify_notes(record.notes), notes
+  elseif plan.first_error then
+    return "blocked", "blocked: " .. plan.first_error
+  elseif record.wait then
+    return "waiting", "waiting: " .. describe_wait(words, record.wait)
+  elseif plan.extra.calm then
+    return "calm", phrase(words, "no $member is draining")
+  end
+  return "balanced", "balanced"
+end
+
+---@type fun(notes: engine.Note[], words: engine.Words): table[]
+local function list_obstacles(notes, words)
+  local list = {}
+  for i, note in ipairs(notes) do
+    list[i] = { goal = note.goal.name, code = note.obstacle.code, name = note.obstacle.name,
+      reason = describe_note(WORDS.released, note), summary = describe_notes(words, { note }) }
+  end
+  return list
+end
+
+---Reports the outcome to the core, and returns the reason. `unexamined` counts the partitions that the hooks have yet
+---to be asked about.
+---@type fun(plan: engine.Plan, unexamined: integer): string
+function report.finish(plan, unexamined)
+  local words = fleet.is_of_workers(plan) and WORDS.workers or WORDS.brokers
+  local notes = plan.outcome.notes
+  local state, reason = conclude(plan, unexamined, WORDS.released)
+  local summary = reason
+  if state == "balanced" then
+    reason = reason .. require("engine.audit").summarize(plan)
+    summary = reason
+  elseif notes[1] or words == WORDS.workers then
+    summary = select(2, conclude(plan, unexamined, words))
+  end
+  plan.cluster:outcome{ state = state, reason = reason, summary = summary, obstacles = list_obstacles(notes, words) }
+  return reason
+end
+
+return report

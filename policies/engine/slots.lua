@@ -1,0 +1,220 @@
+--!veena 2
+-- All of the engine's limits on changes:
+--
+--   max_moves      moves in flight
+--   max_transfers  leadership transfers in one pass
+--   max_bytes      bytes of the moves in flight
+--   member share   moves to or from one member, so that a broker which copies nothing leaves slots for the others
+--
+-- A limit acts in one of two ways. The first three *refuse* a change, and the search looks for another one. The member
+-- share *defers* it: the change counts as made, but does not start in this pass. Use that for a limit which depends on
+-- the target, because any other target would be a worse choice, and cost a second move later.
+--
+-- To add a limit that defers, count in `count_copy`, which sees every copy in flight, and test in `must_defer`.
+--
+-- The core checks max_moves and max_transfers again, and paces the moves of shards, whatever a policy plans.
+
+local obstacles = require "engine.obstacles"
+
+local slots = {}
+
+---@class engine.Slots
+---@field moves integer the free move slots, which is negative if max_moves was lowered
+---@field transfers integer the free slots for leadership transfers
+---@field bytes number the size of the moves in flight, planned and deferred
+---@field moving integer the number of those moves, and of replacements that await their handover
+---@field deferred integer how many of them are deferred
+---@field is_reserved? boolean a deferred or displacing move needs the slots that become free
+---@field member_share number
+---@field copies table<engine.Member, integer> the copies in flight to or from each member
+---@field optional engine.OptionalMove[]
+
+---A move in flight that a repair may abort to get its slot.
+---@class engine.OptionalMove: engine.Move
+---@field done number how far it has come
+
+---@type fun(plan: engine.Plan): engine.Slots
+function slots.new(plan)
+  local max_moves = plan.cluster:setting("max_moves")
+  local transfers = 0
+  if max_moves > 0 then
+    transfers = plan.cluster:setting("max_transfers")
+  end
+  local member_share = math.huge
+  if #plan.members > 2 then
+    member_share = math.max(1, max_moves * 3 // 4)
+  end
+  return { moves = max_moves, transfers = transfers, bytes = 0, moving = 0, deferred = 0, member_share = member_share,
+    copies = {}, optional = {} }
+end
+
+---Returns the free slots for the kind of change that the current step plans.
+---@type fun(plan: engine.Plan): integer
+function slots.free(plan)
+  if plan.plans_transfers then
+    return plan.slots.transfers
+  end
+  return plan.slots.moves
+end
+
+-- ---- limits that refuse ----
+
+---Returns true if that many bytes cannot start to move now. What is larger than the limit moves alone.
+---@type fun(plan: engine.Plan, bytes: number): boolean
+function slots.lacks_bytes(plan, bytes)
+  local limit = plan.options.max_bytes
+  local used = plan.slots.bytes
+  return limit > 0 and used > 0 and used + bytes > limit
+end
+
+---Returns the limit that refuses a change of `count` moves or transfers, or nil.
+---@type fun(plan: engine.Plan, count: integer): engine.Obstacle?
+function slots.refuse_count(plan, count)
+  if slots.free(plan) >= count then
+    return nil
+  elseif plan.plans_transfers then
+    return obstacles.MAX_TRANSFERS
+  end
+  return obstacles.MAX_MOVES
+end
+
+---Returns the limit that refuses the exchange of two partitions, or nil.
+---@type fun(plan: engine.Plan, p: engine.Partition, q: engine.Partition): engine.Obstacle?
+function slots.refuse_exchange(plan, p, q)
+  local limit = plan.options.max_bytes
+  local obstacle = slots.refuse_count(plan, 2)
+  if not obstacle and limit > 0 and plan.slots.bytes + p.bytes + q.bytes > limit then
+    return obstacles.MAX_BYTES
+  end
+  return obstacle
+end
+
+---Counts the bytes of half an exchange during the search for the other half. A negative number releases them.
+---@type fun(plan: engine.Plan, bytes: number)
+function slots.hold_bytes(plan, bytes)
+  plan.slots.bytes = plan.slots.bytes + bytes
+end
+
+-- ---- limits that defer ----
+
+---Counts a copy that is in flight or starts now, or with -1 one that is aborted. Its data comes from the partition's
+---leader, which is nil if it has none. `move.from` only loses its replica, and is nil for an additional one.
+---@type fun(plan: engine.Plan, move: engine.Move, sign: integer)
+local function count_copy(plan, move, sign)
+  local copies = plan.slots.copies
+  local source = move.p.leader
+  copies[move.to] = (copies[move.to] or 0) + sign
+  if source then
+    copies[source] = (copies[source] or 0) + sign
+  end
+end
+
+---Returns the target or the source of the move, if that member already has its share of the move slots.
+---@type fun(plan: engine.Plan, move: engine.Move): engine.Member?
+local function find_saturated(plan, move)
+  local copies = plan.slots.copies
+  local share = plan.slots.member_share
+  if (copies[move.to] or 0) >= share then
+    return move.to
+  elseif (copies[move.p.leader] or 0) >= share then
+    return move.p.leader
+  end
+  return nil
+end
+
+---Returns true if the change must wait for a later pass. All its moves start together or wait together.
+---@type fun(plan: engine.Plan, change: engine.Change): boolean
+function slots.must_defer(plan, change)
+  -- Only the first move counts against the member share. Otherwise a group that is larger than the share, or the
+  -- partners of a repair, could never follow it.
+  return not change.follows and find_saturated(plan, change.moves[1]) ~= nil
+end
+
+-- ---- taking slots ----
+
+---Takes a slot for a copy of the partition, whether it is in flight, is aborted in this pass, starts or is deferred.
+---@type fun(plan: engine.Plan, p: engine.Partition)
+function slots.occupy(plan, p)
+  local record = plan.slots
+  record.moves = record.moves - 1
+  record.moving = record.moving + 1
+  record.bytes = record.bytes + p.bytes
+end
+
+---Counts a move in flight that continues. `done` is its progress if it is optional.
+---@type fun(plan: engine.Plan, move: engine.Move, done: number?)
+function slots.continue(plan, move, done)
+  count_copy(plan, move, 1)
+  if done then
+    table.insert(plan.slots.optional, { p = move.p, from = move.from, to = move.to, done = done })
+  end
+end
+
+---Counts a replacement that has caught up, but has yet to be completed. It needs no slot.
+---@type fun(plan: engine.Plan)
+function slots.await_handover(plan)
+  plan.slots.moving = plan.slots.moving + 1
+end
+
+---@type fun(plan: engine.Plan, move: engine.Move)
+function slots.start(plan, move)
+  slots.occupy(plan, move.p)
+  count_copy(plan, move, 1)
+end
+
+---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause)
+function slots.defer(plan, move, cause)
+  local record = plan.slots
+  slots.occupy(plan, move.p)
+  record.deferred = record.deferred + 1
+  record.is_reserved = true
+  if cause.is_urgent then
+    record.moves = record.moves + 1 -- Other urgent moves may use the slot.
+  end
+end
+
+---A transfer that is not planned by a step for transfers, such as a handover, also takes a move slot in this pass.
+---@type fun(plan: engine.Plan)
+function slots.take_transfer(plan)
+  local record = plan.slots
+  record.transfers = record.transfers - 1
+  if not plan.plans_transfers then
+    record.moves = record.moves - 1
+  end
+end
+
+---Leaves no move slot to the later steps of the pass.
+---@type fun(plan: engine.Plan)
+function slots.close(plan)
+  plan.slots.moves = math.min(plan.slots.moves, 0)
+end
+
+---If the move cannot start, this gives it the place of the optional move that has copied the least, from the next pass
+---on. Returns that move, which the caller must abort, or nil.
+---@type fun(plan: engine.Plan, move: engine.Move): engine.OptionalMove?
+function slots.displace(plan, move)
+  local record = plan.slots
+  local saturated = find_saturated(plan, move)
+  local can_start = record.moves > 0 and not saturated
+  local would_free_slot = record.moves + #record.optional > 0
+  if can_start or not would_free_slot then
+    return nil
+  end
+  local least
+  for i, other in ipairs(record.optional) do
+    local is_in_the_way = not saturated or other.to == saturated or other.p.leader == saturated
+    if is_in_the_way and (not least or other.done < record.optional[least].done) then
+      least = i
+    end
+  end
+  if not least then
+    return nil
+  end
+  local displaced = table.remove(record.optional, least)
+  count_copy(plan, displaced, -1)
+  count_copy(plan, move, 1)
+  record.is_reserved = true
+  return displaced
+end
+
+return slots

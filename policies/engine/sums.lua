@@ -1,0 +1,225 @@
+--!veena 2
+-- Sums a reported number over each member's replicas or leaderships, and says how uneven those sums may be.
+
+local fleet = require "engine.fleet"
+local obstacles = require "engine.obstacles"
+local outcome = require "engine.outcome"
+
+local sums = {}
+
+---@class engine.Sum
+---@field metric string
+---@field field string the members' field that has the sum
+---@field scale string the field that it is divided by
+---@field value fun(p: engine.Partition): number
+---@field read fun(m: engine.Member): number returns the member's sum, after reading the stored part if need be
+---@field is_secondary? boolean it is not the sum of `metric` over the replicas, which the survey has
+---@field summaries table<table, engine.Summary> by pool
+
+---@class engine.Summary
+---@field mean number
+---@field tolerance number
+---@field site_means table<any, number> empty unless the sites are too far apart to be evened out
+
+sums.QUICK = 30000 -- replicas that can be read while a client or an election waits
+
+local AVERAGED = 20 -- reports after which the average of a rate is steady
+local SAMPLED = 6   -- reports before which nothing shows how noisy a worker is
+local SETTLED = 60  -- reports after which the averages of bursty shards no longer get steadier
+-- What `veena worker` reports, and the difference between two workers that is never worth the restart of a shard.
+local SHARD_METRICS = { cpu = 0.1, memory = 64 << 20 }
+
+---Returns false if no partition reports the number. A large cluster is judged by a sample of its members.
+---@type fun(plan: engine.Plan, metric: string): boolean
+local function may_be_reported(plan, metric)
+  local left = sums.QUICK
+  for _, m in ipairs(plan.members) do
+    local held = m.singles + m.replicas
+    if held <= left then
+      left = left - held
+      if plan.cluster:loads(m.id, metric).reported > 0 then
+        return true
+      end
+    end
+  end
+  return left == sums.QUICK
+end
+
+---Warns if no partition reports the number that the parameter names. With other reports, that is also an obstacle.
+---@type fun(plan: engine.Plan, parameter: string, metric: string)
+function sums.check_name(plan, parameter, metric)
+  -- Brokers and workers share the parameters, so the brokers' plan also gets the metrics that are meant for shards.
+  if parameter == "extra_metrics" and SHARD_METRICS[metric] and not fleet.is_of_workers(plan) then
+    return
+  end
+  local has_load = plan.cluster:overview().has_load
+  if has_load and may_be_reported(plan, metric) then
+    return
+  end
+  local subject = "partition"
+  if fleet.is_of_workers(plan) then -- Each group of workers has a plan of its own, and others may report the number.
+    subject = ("shard of the group of the worker %s"):format(plan.members[1].id)
+  end
+  veena.warn(("%s: no %s reports a number named '%s'; `veena stats TOPIC` shows the names"):format(parameter, subject,
+    metric))
+  if has_load and plan.goal then
+    outcome.note(plan, obstacles.UNKNOWN_METRIC, "no partition reports '%s'", metric)
+  end
+end
+
+---Returns the factor by which the tolerance is wider while the averages are young. An election restarts them, and a new
+---group of workers begins its own. Their error then falls with the square root of the number of reports.
+---@type fun(plan: engine.Plan, metric: string): number
+function sums.widening(plan, metric)
+  local may_be_young = metric ~= "bytes" and (plan.cluster.leader_for_s < 60 * AVERAGED or fleet.is_of_workers(plan))
+  if not may_be_young then
+    return 1
+  end
+  local reports = 0.0
+  for _, m in ipairs(plan.eligible) do
+    if m.ledger then
+      reports = math.max(reports, m.ledger.reports)
+    end
+  end
+  if reports == 0 or reports >= AVERAGED then
+    return 1
+  end
+  outcome.wait(plan, "young_average", metric, reports, AVERAGED)
+  if reports < SAMPLED and fleet.is_of_workers(plan) then
+    return math.huge
+  end
+  return math.sqrt(AVERAGED / reports)
+end
+
+---The survey has the sum of `metric`. Any other starts as the plan's own changes, and gets the stored total on demand.
+---@param plan engine.Plan
+---@param goal engine.Goal
+---@param list "sums"|"leader_sums"
+---@return engine.Sum
+function sums.new(plan, goal, list)
+  local metric = assert(goal.metric)
+  if list == "sums" and metric == plan.options.metric then
+    return { metric = metric, field = "load", scale = "size", summaries = {},
+      value = function(p) return p.load end, read = function(m) return m.load end }
+  end
+  local field = list .. ":" .. goal.name
+  local total = list == "sums" and "total" or "led"
+  local has_total = {}
+  ---@type engine.Sum
+  local sum = {
+    metric = metric, field = field, scale = "weight", is_secondary = true, summaries = {},
+    value = function(p) return p.stats[metric] or 0 end,
+    read = function(m)
+      if not has_total[m] then
+        has_total[m] = true
+        m[field] = m[field] + plan.cluster:loads(m.id, metric)[total]
+      end
+      return m[field]
+    end,
+  }
+  function goal.prepare()
+    plan[list] = plan[list] or {}
+    table.insert(plan[list], sum)
+    for _, m in ipairs(plan.members) do
+      m[list] = plan[list]
+      m[field] = 0
+    end
+  end
+  return sum
+end
+
+---A move stops a shard's work, and the numbers of idle or bursty shards vary by far more than a relative tolerance.
+---So workers must differ by more than their own reports usually do from one to the next.
+---@type fun(plan: engine.Plan, metric: string, members: engine.Member[]): number
+local function least_tolerance(plan, metric, members)
+  if not fleet.is_of_workers(plan) then
+    return 0
+  end
+  local total = 0.0
+  local count = 0
+  for _, m in ipairs(members) do
+    local noise = m.ledger and m.ledger.noise and m.ledger.noise[metric]
+    if noise then -- The leader's estimate of it starts at 0, and a young average has removed less of it.
+      total = total + noise * math.max(1, SETTLED / math.max(1, m.ledger.reports))
+      count = count + 1
+    end
+  end
+  return math.max(total / math.max(1, count), SHARD_METRICS[metric] or 0)
+end
+
+---Returns the mean of each site, and the difference between the highest and the lowest.
+---@type fun(sum: engine.Sum, members: engine.Member[]): table<any, number>, number
+local function average_sites(sum, members)
+  local sites = {}
+  local by_site = {}
+  for i = 1, #members do
+    local m = members[i]
+    local site = m.site
+    if site then
+      if not by_site[site] then
+        by_site[site] = {}
+        sites[#sites + 1] = site
+      end
+      table.insert(by_site[site], m)
+    end
+  end
+  local means = {}
+  local least = math.huge
+  local most = 0.0
+  for _, site in ipairs(sites) do
+    means[site] = fleet.mean(by_site[site], sum.field, sum.scale)
+    least = math.min(least, means[site])
+    most = math.max(most, means[site])
+  end
+  return means, most - least
+end
+
+---`pool` may be a plain list of members if the sum is secondary.
+---@type fun(plan: engine.Plan, sum: engine.Sum, pool: engine.Pool): engine.Summary
+function sums.summarize(plan, sum, pool)
+  if sum.summaries[pool] then
+    return sum.summaries[pool]
+  end
+  local mean = pool.mean
+  local noise = pool.noise
+  if sum.is_secondary then
+    for _, m in ipairs(pool) do
+      sum.read(m)
+    end
+    mean = fleet.mean(pool, sum.field)
+    noise = 0
+  end
+  local tolerance = math.max(mean * plan.options.tolerance, noise, least_tolerance(plan, sum.metric, pool))
+  local site_means, site_gap = average_sites(sum, pool)
+  if site_gap <= tolerance / 2 then
+    site_means = {}
+  end
+  sum.summaries[pool] = { mean = mean, tolerance = tolerance, site_means = site_means }
+  return sum.summaries[pool]
+end
+
+---Returns the most that a later goal may shift: downhill, or within half of the tolerance around the mean. Noise would
+---reverse a move that merely swaps two members' loads, so downhill ends where they are level. A further metric keeps
+---only a margin, and may use the mean of their site.
+---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member): number
+function sums.find_limit(plan, sum, from, to)
+  local pool = plan.pool_of[to.pool]
+  local summary = sum.summaries[pool] or sums.summarize(plan, sum, pool)
+  local tolerance = summary.tolerance
+  local mean = summary.mean
+  local from_sum = sum.is_secondary and sum.read(from) or from.load
+  local from_scale = from[sum.scale]
+  local to_sum = to[sum.field]
+  local to_scale = to[sum.scale]
+  local gap = from_sum / from_scale - to_sum / to_scale
+  local margin = gap
+  if plan.goal.metric then
+    margin = tolerance
+    mean = from.site == to.site and summary.site_means[to.site] or mean
+  end
+  local downhill = (gap - margin / 2) * math.min(from_scale, to_scale)
+  local near_mean = math.min(from_sum - (mean - tolerance / 4) * from_scale, (mean + tolerance / 4) * to_scale - to_sum)
+  return math.max(0, downhill, near_mean)
+end
+
+return sums

@@ -1,0 +1,163 @@
+--!veena 2
+-- The records that the whole engine shares. This file has only type annotations, and is never loaded.
+--
+-- Every class is closed, so the type checker reports a mistyped field. The other records are declared in the module
+-- that owns them. Hooks can write to members and partitions, so a new cache or flag of a search must not become a field
+-- of those: it would overwrite what a stored goal keeps under that name.
+
+---One decision. Each part is written only by the module that declares it.
+---@class engine.Plan: engine.PlanGoals, engine.PlanHooks, engine.PlanFleet, engine.PlanModel, engine.PlanPass
+---@field cluster table the cluster view
+---@field role "place"|"plan"|"elect" placement, the rebalance or failover
+---@field now number Unix seconds
+---@field options engine.Options
+---@field extra engine.Extra
+---@field budget engine.Budget
+
+---What the caller of the engine adds to its parameters. Apart from `calm`, only compat/options.lua and the test kit do.
+---@class engine.Extra
+---@field calm? boolean only repairs and drains may start
+---@field options? table<string, any> values that replace those of the options
+---@field adjust? fun(plan: engine.Plan) changes the members after they have been read
+---@field uses_sites? boolean a partition avoids the site of its parent, and not only its member
+---@field move_strays? fun(plan: engine.Plan, queue: engine.Queue, move: fun(p: engine.Partition))
+
+---A row of cluster:fleet, with what the engine adds. Its counters include the changes in flight and those planned.
+---@class engine.Member: engine.MemberRow, engine.MemberTurns
+---@field index integer its position in the order of ids
+---@field site any its failure domain, or nil if it is its own
+---@field lacks_site? boolean most members have a site, so this one may be in any of them
+---@field pool string
+---@field weight number its relative capacity, 1 on average
+---@field has_zero_weight? boolean
+---@field responsive boolean it has sent a recent heartbeat
+---@field standby? boolean a goal has left it out of the balance of leaders
+---@field change table<string, integer> by topic, how its number of replicas differs from the stored one
+---@field load number the sum of `metric` over its replicas
+---@field size number what `load` is divided by
+---@field disk_bytes? number its capacity, or an estimate of that
+---@field lightest number the load of its lightest replica
+---@field barred table<any, boolean> the sites to which none of its replicas can move
+---@field peak? number see disks.lua
+---@field filled? number see disks.lua
+---@field is_settling? boolean its reports do not show the recent moves yet
+---@field sums? engine.Sum[] the further reported numbers that are summed over its replicas
+---@field leader_sums? engine.Sum[] those that are summed over its leaderships
+---@field record? table its whole record, for the callbacks of a released policy
+
+---@class engine.MemberRow
+---@field id string
+---@field tags table<string, string>
+---@field labels? table<string, string>
+---@field eligible boolean it may receive replicas
+---@field last_resort? boolean it is delayed or avoided, but better than a missing replica
+---@field alive boolean
+---@field is_silent? boolean
+---@field silent_s number
+---@field awaits_verdict? boolean it has stopped cleanly, and the liveness policy has yet to give it up
+---@field demoted? boolean
+---@field cordoned? boolean
+---@field maintenance? any
+---@field draining boolean
+---@field drain_rank integer
+---@field relieves_drains? boolean it drains, but could take a replica
+---@field is_trial? boolean its drain is only being predicted
+---@field stalled_from? string the source of a move to it that has stalled
+---@field singles integer unreplicated partitions
+---@field replicas integer
+---@field leads integer
+---@field bytes? number
+---@field capacity? number
+---@field unreported? boolean it owes a load report
+---@field ledger? engine.Ledger
+---@field omitted? integer the members that a shortlist has left out after it
+---@field omitted_ties? integer
+---@field tie_count? integer
+
+---What a placement notes about a member.
+---@class engine.MemberTurns
+---@field placed integer its replicas of the new topic
+---@field led? integer its leaderships of the new topic
+---@field turns integer
+---@field held_by? engine.Partition the partition that it has last received
+---@field is_last_choice? integer
+---@field is_aside? boolean
+
+---@class engine.Ledger
+---@field bytes number
+---@field capacity number
+---@field arrived number
+---@field doubtful number
+---@field freeing number
+---@field grown number
+---@field reports number
+---@field noise? table<string, number>
+
+---A partition as it will be once the changes in flight and those planned have finished.
+---@class engine.Partition
+---@field topic string
+---@field partition integer
+---@field record engine.Assignment
+---@field labels table<string, string> those of its topic
+---@field pool? string
+---@field members engine.Member[]
+---@field leader engine.Member its owner or leader, which is nil if it has none
+---@field former_owner? engine.Member the worker that has come back since this shard had to leave it
+---@field counter "singles"|"replicas" the members' counter that includes it
+---@field stats table<string, number>
+---@field bytes number
+---@field load number
+---@field busy? boolean a change is in flight or planned
+---@field degraded? boolean a replica is missing, lagging or unreachable
+---@field stray? boolean it has a replica outside its pool
+---@field errors? table<any, string> by member, the error of a hook about its replicas
+---@field leader_errors? table<any, string> the same about its leader
+---@field error_of? table<engine.Goal, string>
+
+---@class engine.PartitionName
+---@field topic string
+---@field partition integer
+
+---@class engine.Assignment: engine.PartitionName
+---@field state string
+---@field owner_id string
+---@field target_id? string
+---@field former_owner_id? string
+---@field preferred? string
+---@field replicas engine.Replica[] nil if the topic is not replicated
+---@field pinned? boolean
+---@field raised? boolean it lacks a replica only because the topic's count was raised
+---@field moved_at? number
+---@field stats? table<string, number>
+---@field smoothed? table<string, number>
+---@field last_bytes? number
+---@field progress? { copied_bytes: number, total_bytes: number, phase: string }
+
+---@class engine.Replica
+---@field id string
+---@field in_sync boolean
+---@field lagging? boolean
+---@field coming? boolean it is being copied
+---@field replaces? string
+---@field leo? integer
+---@field fault? string
+
+---@class engine.Topic
+---@field name string
+---@field partitions integer
+---@field replicas integer
+---@field min_in_sync? integer
+---@field stateless? boolean
+---@field labels table<string, string>
+---@field parent? string
+---@field children? string[]
+
+---@class engine.Intent
+---@field topic? string
+---@field partition? integer
+---@field from? string
+---@field to? string
+---@field leader? string
+---@field abort? boolean
+---@field reason? string
+---@field goal? string

@@ -1,0 +1,35 @@
+/* control/view/view_outcome.h - how a pass of the rebalance has ended, as the engine reports it with cluster:outcome.
+ *
+ * The engine reports through the view, because a policy that wraps it returns only the intents and a reason, and may
+ * reword that. policies/engine/report.lua lists the states.
+ */
+#ifndef CONTROL_VIEW_VIEW_OUTCOME_H
+#define CONTROL_VIEW_VIEW_OUTCOME_H
+
+#include "base/arena.h"
+#include "control/sandbox/sandbox.h"
+
+/* Why a goal is not met. */
+struct view_goal_obstacle {
+	struct str goal;
+	struct str code;
+	struct str name; /* of the goal or parameter that is in the way; may be empty */
+	struct str reason;
+	struct str summary;
+};
+
+/* All of it is empty if the policy has not run the engine. */
+struct view_outcome {
+	struct str state;
+	struct str summary; /* the policy's reason in words for people; empty if those are the same */
+	const struct view_goal_obstacle *obstacles;
+	size_t obstacle_count;
+};
+
+/* Reads what the run has reported last. `reason_at` is the stack index of the policy's own reason. */
+LUA_JUMPS struct view_outcome view_read_outcome(lua_State *L, int reason_at, struct arena *a);
+struct view_outcome view_copy_outcome(const struct view_outcome *outcome, struct arena *a);
+/* Sets `state`, `summary` and `obstacles` of the table on top of the stack, as far as there are any. */
+LUA_JUMPS void view_set_outcome_fields(lua_State *L, const struct view_outcome *outcome);
+
+#endif /* CONTROL_VIEW_VIEW_OUTCOME_H */

@@ -50,7 +50,7 @@ WAITING_SPECS := $(filter-out $(BUSY_SPECS),$(CHECK_SPECS))
 LONG_SPECS := $(call cluster_specs,redis_routine docs disks worker_members recovery worker_command \
 	redis_operations command redis liveness_policy differential membership shard_runs worker_liveness \
 	worker_python_runs worker_readiness worker_reload stateless warnings supervision template agent fault \
-	redis_faults guards account policy_review mistakes hosts liveness restore_guards serving serving_driver stalled)
+	redis_faults guards account policy_review mistakes hosts liveness restore_guards serving serving_driver)
 LONG_TAGGED_SPECS := $(call cluster_specs,redis_faults policy_pipeline liveness_policy policy_review \
 	differential policy_folder disks conformance release author recovery policy_tools)
 # The list $2, starting with the words that match the patterns $1, in their order.

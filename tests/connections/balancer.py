@@ -11,6 +11,7 @@ import itertools
 import signal
 import ssl
 import sys
+import time
 
 PERIOD_S, TIMEOUT_S, FAILURES_MAX = 2, 3, 3
 
@@ -47,8 +48,10 @@ async def copy(reader, writer):
 
 async def relay(reader, writer):
     ready = [server for server in in_rotation if failures[server] < FAILURES_MAX] or in_rotation
+    server = ready[next(turns) % len(ready)]
+    print(time.strftime("%T"), "connects to", server, "of", ready, flush=True)
     with contextlib.closing(writer), contextlib.suppress(OSError):
-        back_reader, back_writer = await asyncio.open_connection("127.0.0.1", ready[next(turns) % len(ready)])
+        back_reader, back_writer = await asyncio.open_connection("127.0.0.1", server)
         await asyncio.gather(copy(reader, back_writer), copy(back_reader, writer))
 
 

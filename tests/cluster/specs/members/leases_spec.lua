@@ -1,6 +1,9 @@
 -- While a quorum of servers runs and a member can reach one of them, that member keeps its lease.
 --
 -- Each journey runs brokers and workers of every library, with TLS, logins and the default timings.
+--
+-- The spec needs a responsive machine. A worker stops its work 6.75 s after its last renewal, and its heartbeat to a
+-- frozen server times out after 6 s. That leaves 0.75 s to reach another server, where a broker has 3 s.
 
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
@@ -56,7 +59,7 @@ local function start_members(c, url, learning_modes)
 			local id = kind .. "-" .. learning
 			if kind:find("worker") then leader:post("/v1/topics", { name = id, partitions = 1, stateless = true }, 201) end
 			local argv, has_lease = describe(c, id)
-			argv.out = ("%s/%s.member"):format(c.dir, id)
+			argv.out = ("%s/%s.out"):format(c.dir, id)
 			argv.env = { "VEENA_URL=" .. url, "VEENA_TOKEN=" .. token, "VEENA_LEARN_SERVERS=" .. learning,
 				"PYTHONPATH=contrib/python", c.cacert and "VEENA_CACERT=" .. c.cacert }
 			c:spawn(argv)
@@ -87,7 +90,7 @@ end
 
 -- Every member's connections lead to `victim` at first.
 local function start_behind_balancer(c, victim)
-	local port, log = proc.free_ports(1)[1], c.dir .. "/balancer.log"
+	local port, log = proc.free_ports(1)[1], c.dir .. "/balancer.out"
 	local argv = { "/usr/bin/python3", "-B", "tests/connections/balancer.py", c.cacert, tostring(port),
 		tostring(victim.http_port), out = log }
 	for _, node in ipairs(c.nodes) do argv[#argv + 1] = node ~= victim and tostring(node.http_port) or nil end
@@ -113,7 +116,7 @@ end
 
 local function options(joiners)
 	return { tls = true, auth = PASSWORD, faults = true, joiners = joiners, flags = { "--own-partitions", "off" },
-		state = { logs = "*.member" } }
+		state = { logs = "*.out" } }
 end
 
 describe("no member loses its lease", function()

@@ -1,7 +1,7 @@
 -- A watch with `topics_of`: a broker receives its own topics, with their configuration, and no others.
 
+local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
-local probe = require "cluster.probe"
 local streams = require "cluster.stream"
 
 local ALONE = { nodes = 1, alone = true, auth = "secret-password", flags = { "--own-partitions", "off" } }
@@ -46,11 +46,9 @@ describe("a watch with topics_of", function()
 				schema = title and { title = title, maxLength = 1 } }, 201)
 		end
 		local function new_client(query) return follow(c, { topics = {}, held = {}, received = {} }, query) end
-		node:patch("/v1/settings", { failover_after_s = 300, dead_after_s = 600 }, 200)
-		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
-		probe.fake(c, "b2")
+		local fleet = Fleet.build(c, { timeouts = false, paused = { "rebalance" }, brokers = { "b2" } })
 		for _, name in ipairs { "a", "m-x", "z" } do create(name, 1, "foreign") end
-		probe.fake(c, "b1")
+		fleet:add_broker("b1")
 		create("m", 2, "one")
 		create("m2", 2)
 		local clients = { new_client("member=b1&initial=true"), new_client("initial=true"), new_client("initial=true") }

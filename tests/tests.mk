@@ -154,6 +154,10 @@ PRE_LAYOUT_TREE := $(addprefix $(OLD_DIR)/,$(call commit_of,$(word 3,$(RELEASES)
 check-extended-build upgrade \
 	$(if $(SPEC),$(if $(strip $(foreach w,layout old_policies policy_review,$(findstring $w,$(SPEC)))),cluster),cluster): \
 	$(PRE_LAYOUT_TREE:%=%/build/veenad)
+# Release 0.5.0 is the last without liveness rules and without a rollback of several policies in one request.
+PRE_RULES_TREE := $(addprefix $(OLD_DIR)/,$(call commit_of,$(word 5,$(RELEASES))))
+check-extended-build $(if $(SPEC),$(if $(findstring policy_folder,$(SPEC)),cluster),cluster): \
+	$(PRE_RULES_TREE:%=%/build/veenad)
 RELEASE_SPECS := $(call cluster_specs,release old_clients old_policies health corruption credentials)
 # The overrides let 0.1.0 build with newer compilers and either name of msgpack-c.
 $(OLD_DIR)/%/build/veenad:
@@ -167,7 +171,8 @@ $(OLD_DIR)/%/build/veenad:
 # $1: the variant of the daemon. What several threads share is looked at by the thread sanitizer.
 # $2, optional: the tree of another release than the newest.
 cluster_run = $(call LUA_PATHS,release) VEENAD=$(B)/$1/veenad VEENA=$(B)/veena \
-	$(addprefix PRE_LAYOUT_TREE=,$(PRE_LAYOUT_TREE)) $(call old_env,$(or $2,$(OLD_TREE))) $(runner_$1) $(BUSTED)
+	$(addprefix PRE_LAYOUT_TREE=,$(PRE_LAYOUT_TREE)) $(addprefix PRE_RULES_TREE=,$(PRE_RULES_TREE)) \
+	$(call old_env,$(or $2,$(OLD_TREE))) $(runner_$1) $(BUSTED)
 variant_of = $(if $(filter %/threads_spec.lua,$1),tsan,release)
 
 .PHONY: spec cluster

@@ -40,6 +40,9 @@ end
 -- A built release without a layout policy: `release.tree` if that is old enough, and otherwise 0.3.0.
 release.pre_layout_tree = release.format and release.format <= 3 and release.tree or os.getenv("PRE_LAYOUT_TREE")
 
+-- Release 0.5.0, built. It has no liveness rules, and rolls back one policy per request.
+release.pre_rules_tree = os.getenv("PRE_RULES_TREE")
+
 -- The data node of 0.1.0 is one script that today's command runs, so tests need only its source.
 release.has_first = os.execute(("git cat-file -e %s 2>/dev/null"):format(release.all[1].commit))
 function release.use_first_datanode(c)

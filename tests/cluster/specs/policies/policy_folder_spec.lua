@@ -361,27 +361,32 @@ describe("an undo", function()
 		assert.equal(3, roll_back(200, { layout, liveness }, 1).version)
 	end)
 
-	if not release.tree then return pending(release.missing) end
-	harness.case("works with a server of the earlier release #extended", folder.options { start = false }, function(c)
-		if release.format < 5 then return require("busted").pending("the folder needs 0.5.0") end
-		c.nodes[1].program = release.veenad
+	if not (release.tree and release.pre_rules_tree) then return pending(release.missing) end
+	local servers = { ["0.5.0"] = release.pre_rules_tree .. "/build/veenad" }
+	if release.format > 5 then servers[release.version] = release.veenad end
+
+	harness.case("works with a server of 0.5.0 #extended", folder.options { start = false }, function(c)
+		c.nodes[1].program = servers["0.5.0"]
 		c:start()
 		local _, sh, out = undo_restores_a_push(c)
 		assert.matches("restored one after the other", out)
 		sh:ok("veena policy pull q && veena policy diff q --exit-code")
 		sh:write("q/placement.lua", '--!veena 2\nreturn (require "shipped.placement")')
 		sh:ok("veena policy try q --topic new", "the trial used only the folder's placement policy")
-		if release.format == 5 then
-			sh:write("q/liveness.lua", '--!veena 2\nreturn require("shipped.liveness").with{ name = "slow" }')
-			sh:exits(1, PUSH .. "q", "upgrade the servers first")
-		end
+		sh:write("q/liveness.lua", '--!veena 2\nreturn require("shipped.liveness").with{ name = "slow" }')
+		sh:exits(1, PUSH .. "q", "upgrade the servers first")
 	end)
 
-	for _, old_one in ipairs { "leader", "follower" } do
+	local mixes = {}
+	for version in pairs(servers) do
+		table.insert(mixes, { version, "leader" })
+		table.insert(mixes, { version, "follower" })
+	end
+	for _, mix in ipairs(mixes) do
+		local version, old_one = table.unpack(mix)
 		local options = folder.options { nodes = 3, alone = false, start = false }
-		harness.case(("works on every server while the %s runs that release #extended"):format(old_one), options, function(c)
-			if release.format < 5 then return require("busted").pending("the folder needs 0.5.0") end
-			c.nodes[1].program = release.veenad
+		harness.case(("works on every server while the %s runs %s #extended"):format(old_one, version), options, function(c)
+			c.nodes[1].program = servers[version]
 			c:start()
 			local _, sh = folder.setup(c)
 			local leader = c.nodes[old_one == "leader" and 1 or 2]

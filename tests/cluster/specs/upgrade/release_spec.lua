@@ -106,13 +106,15 @@ for format, each in ipairs(release.all) do
 				local expected = json.decode(harness.read(c.dir .. "/recovery.json"))
 				-- Up to 0.5.0, a partition that the backup shows as unplaced counted as agreeing, although a member that has
 				-- not reported may have received it since. It now waits, before the topic `young` in the list.
-				for partition = 0, 2 do
-					table.insert(expected.differences, #expected.differences,
-						{ kind = "unreported", topic = "unplaced", partition = partition, would_start_empty = true })
+				if format <= 5 then
+					for partition = 0, 2 do
+						table.insert(expected.differences, #expected.differences,
+							{ kind = "unreported", topic = "unplaced", partition = partition, would_start_empty = true })
+					end
+					assert.equal(3, expected.counts.agrees)
+					expected.counts.agrees, expected.counts.unreported = nil, expected.counts.unreported + 3
+					expected.difference_count = expected.difference_count and expected.difference_count + 3
 				end
-				assert.equal(3, expected.counts.agrees)
-				expected.counts.agrees, expected.counts.unreported = nil, expected.counts.unreported + 3
-				expected.difference_count = expected.difference_count and expected.difference_count + 3
 				assert_extends(expected, node:get("/v1/recovery", 200).json, "hold")
 				assert.equal("data_loss", node:post("/v1/recovery/finish", "{}", 409).json.code)
 				run("%s --yes recovery release", release.cli(c, VEENA))

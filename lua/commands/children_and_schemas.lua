@@ -12,12 +12,15 @@ local fanout = {}
 
 local topic_path = client.topic_path
 
-local function with_position(problem, text)
-  return (problem:gsub("at byte (%d+)", function(offset)
-    local before = text:sub(1, tonumber(offset))
-    local _, breaks = before:gsub("\n", "")
-    return ("at line %d, column %d"):format(breaks + 1, #before - (before:match("^.*()\n") or 0) + 1)
-  end))
+local function describe_syntax_error(text)
+  local offset, problem = json.find_error(text)
+  if not offset then
+    return nil
+  end
+  local before = text:sub(1, offset)
+  local _, breaks = before:gsub("\n", "")
+  local column = #before - (before:match("^.*()\n") or 0) + 1
+  return ("not JSON at line %d, column %d: %s"):format(breaks + 1, column, problem)
 end
 
 -- Text of a document given as `@FILE`, `-` (standard input) or itself. Checked, and sent as it is written: numbers keep
@@ -39,7 +42,7 @@ function fanout.read_document(given, what)
   local value, problem = json.decode(text)
   if value == nil then
     local hint = text == given and not given:find("^%s*[{[]") and "; to read a file, use @" .. given or ""
-    client.fail(EXIT.USAGE, what .. with_position(problem or "the input is empty", text) .. hint)
+    client.fail(EXIT.USAGE, what .. (describe_syntax_error(text) or problem or "the input is empty") .. hint)
   end
   return text
 end

@@ -6,6 +6,7 @@
 static void format_msg(struct err *e, int code, const char *fmt, va_list ap)
 {
 	e->code = code;
+	e->detail = 0;
 	vsnprintf(e->msg, sizeof(e->msg), fmt, ap);
 }
 

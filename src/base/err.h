@@ -43,6 +43,7 @@ enum err_code {
 struct err {
 	int code;      /* ERR_*; 0 while nothing went wrong */
 	char msg[512]; /* one line, no final stop; what was wrong, where, what to do */
+	int detail;    /* Refines `code` where a module documents that. err_set resets it to 0. */
 };
 
 /* Fills `e` (may be NULL) and returns `code`, so that a failing function can `return err_set(...)`. */

@@ -32,6 +32,24 @@ static int json_decode(lua_State *L)
 	return 2;
 }
 
+/* find_error(text) -> the offset of the first syntax error and its description, or nothing. */
+static int json_find_error(lua_State *L)
+{
+	struct json_reader reader;
+	struct str text;
+	enum json_event event;
+	text.p = luaL_checklstring(L, 1, &text.len);
+	json_reader_init(&reader, text, SORTED_DEPTH_MAX);
+	do
+		event = json_next(&reader);
+	while (event != JSON_END && event != JSON_ERROR);
+	if (event == JSON_END)
+		return 0;
+	lua_pushinteger(L, (lua_Integer)reader.error_pos);
+	lua_pushstring(L, reader.error);
+	return 2;
+}
+
 /* Upvalue-free helper run in protected mode, so that the buffer is freed whatever is raised. */
 static int encode_raising(lua_State *L)
 {
@@ -180,6 +198,7 @@ int cli_open_json(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
 		{ "decode", json_decode },
+		{ "find_error", json_find_error },
 		{ "encode", json_encode },
 		{ "array", json_array },
 		{ "field_text", json_field_text },

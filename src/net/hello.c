@@ -37,6 +37,26 @@ struct hello_extra {
 	uint8_t purpose, flags;
 };
 
+int net_fail_identity(struct err *e, enum net_mismatch mismatch, const char *text)
+{
+	err_set(e, ERR_IDENTITY, "%s", text);
+	if (e)
+		e->detail = (int)mismatch;
+	return ERR_IDENTITY;
+}
+
+static enum net_mismatch mismatch_of(enum net_refusal why)
+{
+	switch (why) {
+	case NET_REFUSED_NO_SECRET:
+	case NET_REFUSED_SECRET:
+	case NET_REFUSED_PROOF: return NET_MISMATCH_SECRET;
+	case NET_REFUSED_NAME: return NET_MISMATCH_TLS;
+	case NET_REFUSED_SELF: return NET_MISMATCH_SAME_ID;
+	default: return NET_MISMATCH_OTHER;
+	}
+}
+
 static int refuse(struct net_exchange *x, enum net_refusal why, int code, struct err *e)
 {
 	static const char *const texts[] = {
@@ -46,6 +66,8 @@ static int refuse(struct net_exchange *x, enum net_refusal why, int code, struct
 	};
 	x->refusal = why;
 	x->expected = 0;
+	if (code == ERR_IDENTITY)
+		return net_fail_identity(e, mismatch_of(why), texts[why]);
 	return err_set(e, code, "%s", texts[why]);
 }
 
@@ -276,7 +298,7 @@ static int read_refusal(struct net_exchange *x, const uint8_t *body, size_t len,
 		return refuse_cluster(x, get_le64(body + 4), e);
 	x->refusal = (enum net_refusal)why;
 	x->expected = 0;
-	return err_set(e, ERR_IDENTITY, "%s", texts[why]);
+	return net_fail_identity(e, mismatch_of(x->refusal), texts[why]);
 }
 
 static int accept_step(struct net_exchange *x, const uint8_t *body, size_t len, struct net_hello_out *out,

@@ -41,6 +41,12 @@ enum net_hello_frame {
 #define NET_HELLO_NONCE 32
 #define NET_HELLO_PROOF 32
 
+/* The `detail` of an ERR_IDENTITY from a link. */
+enum net_mismatch { NET_MISMATCH_OTHER, NET_MISMATCH_SECRET, NET_MISMATCH_TLS, NET_MISMATCH_SAME_ID };
+
+/* Fills `e`, which may be NULL, and returns ERR_IDENTITY. */
+int net_fail_identity(struct err *e, enum net_mismatch mismatch, const char *text);
+
 /* One list: enum and the sentence about the other side. */
 #define NET_REFUSAL_MAP(X)                                                                                             \
 	X(NONE, 0, "not refused")                                                                                      \

@@ -21,6 +21,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/slab.h"
+#include "net/hello.h"
 
 #define READ_CHUNK ((size_t)64 << 10)
 #define READS_PER_TURN 16                /* then others of the loop get their turn */
@@ -135,7 +136,7 @@ static void end_link_errno(struct net_link *l, int errnum, const char *what)
 	else if (errnum == ETIMEDOUT)
 		err_set(&why, ERR_TIMEOUT, "the other side did not acknowledge what was sent");
 	else if (errnum == EPROTO && l->stream.tls)
-		err_set(&why, ERR_IDENTITY, "%s", net_stream_why(&l->stream));
+		net_fail_identity(&why, NET_MISMATCH_TLS, net_stream_why(&l->stream));
 	else
 		err_set_errno(&why, ERR_IO, errnum, "%s", what);
 	end_link(l, &why);
@@ -183,8 +184,8 @@ static bool begin_body(struct net_link *l)
 		return false;
 	}
 	if (is_tls_hello(l)) {
-		err_set(
-		    &why, ERR_IDENTITY,
+		net_fail_identity(
+		    &why, NET_MISMATCH_TLS,
 		    "it speaks TLS and this node does not; give all nodes --cluster-tls-cert, -key and -ca, or none");
 		end_link(l, &why);
 		return false;

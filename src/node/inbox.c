@@ -37,6 +37,7 @@ static void on_down(void *arg, const char *peer, bool refused, const struct err 
 	struct node_event *ev = inbox_add(arg, NODE_EVENT_DOWN);
 	ev->refused = refused;
 	ev->why = why->code;
+	ev->why_detail = why->detail;
 	snprintf(ev->why_text, sizeof(ev->why_text), "%.*s", (int)sizeof(ev->why_text) - 1, why->msg);
 	memcpy(ev->peer, peer, strnlen(peer, NET_NAME_MAX));
 }

@@ -183,6 +183,7 @@ void node_links_on_down(struct node *n, const struct node_event *ev)
 	if (!l)
 		return;
 	l->down_why = ev->why;
+	l->down_detail = ev->why_detail;
 	l->dialled_ms = n->now;
 	snprintf(l->down_text, sizeof(l->down_text), "%s", ev->why_text);
 }

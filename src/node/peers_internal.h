@@ -26,6 +26,7 @@ struct node_link {
 	node_id incarnation;                 /* as its last hello said; 0 = never heard */
 	struct net_hello heard;              /* on this link when it came up last; name "" = never */
 	int down_why;                        /* ERR_* of the last failure; 0 = it is up, or was not tried yet */
+	int down_detail;                     /* of that error */
 	char down_text[192];
 	uint64_t home_ms;                /* last frame from the address that the configuration names */
 	uint64_t away_since_ms, away_ms; /* first and last of a run of frames from another address */
@@ -47,6 +48,7 @@ struct node_event {
 	char peer[NET_NAME_MAX + 1]; /* UP, DOWN: dialled under this name */
 	bool refused;                /* DOWN */
 	int why;                     /* DOWN: ERR_* */
+	int why_detail;              /* DOWN */
 	char why_text[192];          /* DOWN */
 	uint16_t type;               /* FRAME */
 	struct slab *slab;           /* FRAME; one count */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "service/errors.h"
+#include "service/members/refusal_advice.h"
 #include "service/task.h"
 
 static void put_error(struct svc_answer *a, const char *text, const char *field, const char *outcome, raft_index index)
@@ -238,7 +239,7 @@ static const struct refusal_row {
 	{ FSM_LAST_IN_SYNC, 409, "not_in_sync", "cannot remove the leader's replica or the last in-sync replica" },
 	{ FSM_MEMBER_NOT_FOUND, 404, "member_not_found", "member not found" },
 	{ FSM_MEMBER_REMOVED, 409, "member_removed",
-	  "the member was removed; if its store is empty, run `veena members admit`, or register with fresh: true" },
+	  "the member was removed; if its store is empty, run " SVC_ADMIT_COMMAND ", or register with fresh: true" },
 	{ FSM_MEMBER_IS_SERVER, 409, "member_is_server",
 	  "this id belongs to a server; register the broker with another id" },
 	{ FSM_MEMBER_ALIVE, 409, "member_alive",
@@ -251,11 +252,11 @@ static const struct refusal_row {
 	  "store_id changed while the member has partitions assigned; restore the old disk, or register with "
 	  "accept_data_loss to recreate its unreplicated partitions empty" },
 	{ FSM_STORE_REFUSED, 409, "store_changed",
-	  "this is not the disk that the member had, and %s; mount that disk, or an empty one and run "
-	  "`veena members admit`" },
+	  "this is not the disk that the member had, and %s; mount that disk, or an empty one and "
+	  "run " SVC_ADMIT_COMMAND },
 	{ FSM_STORE_DUPLICATE, 409, "store_changed",
 	  "the member's disk has been in use since this one first asked, so two brokers may have this id; give the one "
-	  "at %s its own id, or if it replaces the other, stop that and run `veena members admit`" },
+	  "at %s its own id, or if it replaces the other, stop that and run " SVC_ADMIT_COMMAND },
 	{ FSM_SESSION_REPLACED, 409, "session_replaced",
 	  "a newer process registered with this id and ended this session; stop serving" },
 	{ FSM_STATELESS, 409, "stateless",

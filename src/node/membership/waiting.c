@@ -7,16 +7,18 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "net/hello.h"
+
 #define PEERS_SHOWN 3
 
-static const char *describe_handshake_failure(const char *detail)
+static const char *describe_handshake_failure(enum net_mismatch mismatch)
 {
-	if (strstr(detail, "secret"))
-		return "has another cluster secret";
-	if (strstr(detail, "certificate") || strstr(detail, "TLS"))
-		return "fails the TLS handshake; check the certificates of both servers";
-	if (strstr(detail, "own id"))
-		return "has the same id as this server";
+	switch (mismatch) {
+	case NET_MISMATCH_SECRET: return "has another cluster secret";
+	case NET_MISMATCH_TLS: return "fails the TLS handshake; check the certificates of both servers";
+	case NET_MISMATCH_SAME_ID: return "has the same id as this server";
+	case NET_MISMATCH_OTHER: break;
+	}
 	return "rejects this server, or belongs to another cluster";
 }
 
@@ -25,7 +27,7 @@ static const char *describe_link_failure(const struct node_link *l)
 {
 	switch (l->down_why) {
 	case 0: break;
-	case ERR_IDENTITY: return describe_handshake_failure(l->down_text);
+	case ERR_IDENTITY: return describe_handshake_failure((enum net_mismatch)l->down_detail);
 	case ERR_VERSION: return "runs an incompatible release";
 	case ERR_CORRUPT:
 	case ERR_TOO_LARGE: return "does not speak the Raft protocol; check that its address names the Raft port";

@@ -4,8 +4,6 @@
 
 #include "base/mem.h"
 
-#define ADMIT "`veena members admit"
-
 /* The next step, for the codes whose response does not name one. */
 static const struct {
 	const char *code, *advice;
@@ -31,11 +29,12 @@ static const char *find_step(const char *code, const char *member, bool is_worke
 /* The response is written for the broker, which knows its id. The operator needs a command that can be pasted. */
 static const char *complete_command(const char *text, const char *member, struct arena *arena)
 {
-	const char *command = strstr(text, ADMIT "`");
+	const char *command = strstr(text, SVC_ADMIT_COMMAND);
 
 	if (!command)
 		return text;
-	return arena_printf(arena, "%.*s" ADMIT " %s%s", (int)(command - text), text, member, command + strlen(ADMIT));
+	return arena_printf(arena, "%.*s" SVC_ADMIT_PREFIX " %s%s", (int)(command - text), text, member,
+	                    command + strlen(SVC_ADMIT_PREFIX));
 }
 
 const char *svc_refusal_advise(const struct svc_answer *a, const char *member, bool is_worker, const char *cluster,

@@ -4592,6 +4592,7 @@ components:
           allOf: [{ $ref: "#/components/schemas/condition" }]
           description: "Its state as the CLI and the dashboard show it"
         decision_id: { type: string, description: "The policy decision that explains it" }
+        decision_kind: { type: string, description: "The kind of the policy that made that decision" }
         last_change:
           allOf: [{ $ref: "#/components/schemas/last_change" }]
           description: "Who or what changed the assignment last"
@@ -4744,6 +4745,10 @@ components:
         user: { type: string, description: "The user" }
         version: { type: integer, description: "Its version", format: int64, minimum: 0 }
         voter: { type: boolean, description: "Whether the server votes afterwards" }
+        warning_details:
+          type: array
+          description: "Every warning with its code, including the advisory ones that `warnings` omits"
+          items: { $ref: "#/components/schemas/policy_warning" }
         warnings: { type: array, description: "What to know before the change", items: { type: string } }
       required: [op]
     inventory:
@@ -5663,6 +5668,10 @@ components:
           additionalProperties: {}
           description: "The cluster settings that change with the policy"
         version: { type: integer, format: int64, minimum: 0 }
+        warning_details:
+          type: array
+          description: "Every warning with its code, including the advisory ones that `warnings` omits"
+          items: { $ref: "#/components/schemas/policy_warning" }
         warnings: { type: array, items: { type: string } }
       required: [version, policies]
     policy_event:
@@ -5779,6 +5788,7 @@ components:
         refused: { type: array, items: { $ref: "#/components/schemas/trial_refusal" } }
         simulation: { type: object, additionalProperties: {} }
         view: { type: object, additionalProperties: {} }
+        warning_details: { type: array, items: { $ref: "#/components/schemas/policy_warning" } }
         warnings: { type: array, items: { type: string } }
         worker_page_tokens: { type: array, items: { type: string } }
       required: [intents, refused, logs, instructions, index, ms]
@@ -5819,6 +5829,31 @@ components:
         source: { type: string }
         version: { type: integer, format: int64, minimum: 0 }
       required: [version, source, author, at, note, lib]
+    policy_warning:
+      type: object
+      properties:
+        name: { type: string, description: "The function that is never called" }
+        advisory: { type: boolean, description: "It does not count for `--strict`" }
+        code: { type: string, description: "The kind of warning, which determines the further fields" }
+        count:
+          type: integer
+          description: "The number of partitions or shards that break the rule"
+          format: int64
+          minimum: 0
+        example: { type: string, description: "One of them" }
+        expected: { type: string, description: "The name that was probably meant" }
+        file: { type: string, description: "The policy or module that requires it" }
+        goal: { type: string, description: "The goal that it is about" }
+        goals: { type: string, description: "The dropped goals, separated by commas" }
+        hook: { type: string, description: "The goal's hook that has failed" }
+        line: { type: integer, description: "The line in that file", format: int64, minimum: 0 }
+        message: { type: string, description: "The warning as a sentence, whose wording can change" }
+        module: { type: string, description: "The private module" }
+        problem: { type: string, description: "Their error" }
+        reason: { type: string, description: "The placement policy's reason for placing nothing" }
+        rule: { type: string, description: "The rule that it is about" }
+        topic: { type: string, description: "A topic of the workers on which the rules fail" }
+      required: [code, message]
     progress_event:
       type: object
       properties:

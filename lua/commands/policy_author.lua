@@ -12,6 +12,7 @@ local spec = require "veena.spec"
 local term = require "veena.term"
 local terminal = require "veena.terminal"
 local testing = require "veena.commands.policy_test"
+local warnings = require "veena.spec.warnings"
 
 -- ---- check ----
 
@@ -51,7 +52,7 @@ local function show_check(r, call)
       f.message:gsub("[^\n]+", output.clean), table.concat(call.args, " "), f.seed,
       (call.options.all or call.options.property or call.options.strict) and " --property " .. f.property or ""))
   end
-  output.warnings(r.warnings)
+  output.warnings(warnings.messages(warnings.read(r)))
   print(("%d random clusters: %s"):format(r.ran, r.ok and "all properties hold"
     or ("%d %s violated"):format(#r.failures, #r.failures == 1 and "property is" or "properties are")))
 end

@@ -14,6 +14,7 @@ local results = require "veena.commands.policy_results"
 local review = require "veena.commands.policy_review"
 local stored = require "veena.policy.stored"
 local texts = require "veena.policy.texts"
+local warnings = require "veena.spec.warnings"
 
 local ADMISSION = [[
 --!veena 2
@@ -58,7 +59,7 @@ local function review_edit(c, call, body, read)
   if not result.would then
     client.fail(EXIT.FAILED, result.reasons[1].message)
   end
-  review.require_sound(c, call, { candidates = read.texts, reported = result.intents[1].warnings,
+  review.require_sound(c, call, { candidates = read.texts, reported = warnings.read(result.intents[1]),
     warnings = read.warnings })
   return result.intents[1]
 end
@@ -112,7 +113,7 @@ local function edit(c, call, draft, active)
   for name, value in pairs(result.settings or {}) do
     print(("this changes the cluster setting %s to %s"):format(name, json.encode(value)))
   end
-  output.warnings(result.warnings)
+  output.warnings(warnings.messages(warnings.read(result)))
   changes.confirm(call, ("push this %s policy?"):format(kind))
   call.value = c:call("PUT", stored.path(kind), body)
   draft.is_done = true

@@ -15,6 +15,7 @@ local review = require "veena.commands.policy_review"
 local spec = require "veena.spec"
 local stored = require "veena.policy.stored"
 local texts = require "veena.policy.texts"
+local warning_records = require "veena.spec.warnings"
 
 local POLICIES = "/v1/policies"
 local GUARDED_ATTEMPTS = 3
@@ -164,7 +165,7 @@ end
 ---@param open veena.Finding[]
 local function confirm_dropped_goals(call, p, open)
   for _, finding in ipairs(not (call.options["dry-run"] or call.global.yes) and open or {}) do
-    if finding.key:find("^this layout drops the goals") then
+    if finding.code == "layout_drops_goals" then
       io.stderr:write(finding.key, "; ", p.read.dir and ("if that is intended, add this warning to %s\n")
         :format(folder.join(p.read.dir, findings.ACCEPTED)) or "`veena policy edit layout` adds to the active one\n")
       changes.confirm(call, "push it anyway?")
@@ -188,7 +189,7 @@ end
 ---@param plan veena.PushPlan
 local function review_push(c, call, p, plan, intent)
   local is_changed = next(plan.changed) ~= nil
-  local reported = join(intent.warnings or {}, { review.warn_of_refusals(c, p.read.texts.placement) })
+  local reported = join(warning_records.read(intent), { review.warn_of_refusals(c, p.read.texts.placement) })
   local warnings = join(plan.warnings, p.withdrawals)
   local notes = join(stored.warn_of_missing(c, p.read), is_changed and {} or warn_of_faults(c, p.read))
   -- A commit that adds only a misnamed file changes nothing, and must not pass for deployed.
@@ -259,7 +260,7 @@ local function send_push(c, call, p, plan, intent)
     end
   end
   return complete_result({ version = newest_of(plan.versions, p.read.texts), policies = {}, unchanged = true,
-    warnings = intent and intent.warnings }, p, plan)
+    warnings = intent and intent.warnings, warning_details = intent and intent.warning_details }, p, plan)
 end
 
 -- A policy that loads here, but not on the leader, uses something that the leader's release lacks.

@@ -37,9 +37,10 @@ end
 
 ---With --json the leader's warnings are part of the result, unless --strict ends the command before there is one.
 ---@param call table
----@param warnings string[]?
+---@param warnings veena.Warning[]
 function results.show_reported(call, warnings)
-  for _, text in ipairs(warnings or {}) do
+  for _, warning in ipairs(warnings) do
+    local text = warning.message
     if not call.global.json then
       output.warnings{ text }
     elseif call.options.strict then

@@ -18,6 +18,7 @@ local term = require "veena.term"
 local terminal = require "veena.terminal"
 local texts = require "veena.policy.texts"
 local verdicts = require "veena.commands.verdicts"
+local warnings = require "veena.spec.warnings"
 
 local review = {}
 
@@ -34,7 +35,7 @@ review.STRICT = { name = "strict", kind = "flag", help = "Change nothing and exi
 ---@field restored? table<string, table|integer> by kind: a text with its own parameters, or the number of a version
 ---@field params? table<string, table<string, string>> new parameters by kind, as the user has typed them
 ---@field settings? table<string, any> the cluster settings that change too
----@field reported? string[] the leader's warnings, which the command shows anyway
+---@field reported? veena.Warning[] the leader's warnings, which the command shows anyway
 ---@field warnings? string[] further warnings about the change, for the review to show
 ---@field notes? string[] warnings to show that do not speak against the change
 ---@field is_unchanged? boolean it equals what is active, so it cannot make anything worse
@@ -107,7 +108,7 @@ local function check(call, change, policies, cluster, found, limit_s)
   elseif not is_done then
     simulate.try(error, r, 0)
   end
-  found:warn(r.warnings)
+  found:warn(warnings.read(r))
   if not r.ok then
     local text = "on a random cluster, it is not true that %s:\n%s\n--no-check skips this test"
     error({ exit = EXIT.FAILED, message = text:format(r.failures[1].about, r.failures[1].message),
@@ -275,8 +276,8 @@ local function show_effect(call, change, cluster, policies, groups, found, limit
     found:add_cases(select(2, simulate.try(spec.audit, policies, final, true)))
   end
   if report.converged and report.after.site_violations > report.before.site_violations then
-    found:warn{ ("the replicas of %d of the partitions would be in fewer sites than they could be; " ..
-      "that is true of %d now"):format(report.after.site_violations, report.before.site_violations) }
+    found:warn{ warnings.new("fewer_sites",
+      { count = report.after.site_violations, count_now = report.before.site_violations }) }
   end
   if not report.converged then
     -- Two runs that did not come to rest cannot be compared, so the active policies excuse only themselves.
@@ -354,13 +355,12 @@ end
 ---A policy that names absent or ineligible members passes the leader's test, and then leaves the next topic unplaced.
 ---@param c table
 ---@param text veena.PolicyText? a placement policy
----@return string?
+---@return veena.Warning?
 function review.warn_of_refusals(c, text)
   local r = text and client.try(c.call, c, "POST", stored.path("placement", "try"),
     { source = text.source, lib = text.lib })
   if r and #r.intents == 0 and r.refused[1] then
-    return ("all of this policy's placements are currently refused (%s); run `veena policy try placement`")
-      :format(r.refused[1].code)
+    return warnings.new("placements_refused", { refusal = r.refused[1].code })
   end
 end
 
@@ -375,7 +375,7 @@ local function review_active(c, call, change, steps)
     if policy.origin ~= "shipped" then
       local dry = client.try(c.call, c, "PUT", client.path(stored.path(kind), { dry_run = "true" }),
         { source = text.source, lib = next(text.lib or {}) and text.lib or nil })
-      found:warn(dry and dry.would and dry.intents[1].warnings or nil)
+      found:warn(warnings.read(dry and dry.would and dry.intents[1] or nil))
       found:warn{ review.warn_of_refusals(c, kind == "placement" and text or nil) }
       candidates[kind] = { source = text.source, name = text.name, lib = text.lib, engine = text.engine,
         tolerates_errors = not new or new.tolerates_errors }

@@ -12,6 +12,7 @@ local spec = require "veena.spec"
 local stored = require "veena.policy.stored"
 local term = require "veena.term"
 local texts = require "veena.policy.texts"
+local warnings = require "veena.spec.warnings"
 
 local function show_params(result)
   local rows = {}
@@ -76,14 +77,16 @@ local function run_set(c, call)
   end
   local is_unchanged = version and intent and not intent.settings
   if intent then
-    results.show_reported(call, intent.warnings)
-    review.advise(c, call, { params = { [kind] = typed }, reported = intent.warnings, is_unchanged = is_unchanged },
+    local reported = warnings.read(intent)
+    results.show_reported(call, reported)
+    review.advise(c, call, { params = { [kind] = typed }, reported = reported, is_unchanged = is_unchanged },
       "change it anyway?")
   end
   if call.options["dry-run"] then
     return results.finish_dry_run(call, dry or c:call("PATCH", dry_path, body), "the change", is_unchanged)
   elseif intent and is_unchanged then
     results.respond(call, { version = version, unchanged = true, params = intent.params, warnings = intent.warnings,
+      warning_details = intent.warning_details,
       policies = { { kind = kind, version = version, source = "pushed", unchanged = true } } }, show_params)
   else
     local result, response = c:call("PATCH", path, body)

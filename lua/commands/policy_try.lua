@@ -11,6 +11,7 @@ local push = require "veena.commands.policy_push"
 local review = require "veena.commands.policy_review"
 local spec = require "veena.spec"
 local stored = require "veena.policy.stored"
+local warnings = require "veena.spec.warnings"
 
 local trial = {}
 
@@ -58,7 +59,7 @@ local function show(kind, r)
   if r.not_called and not r.intents[1] then -- With intents, it is among the warnings.
     print(output.clean(r.not_called))
   end
-  output.warnings(r.warnings)
+  output.warnings(warnings.messages(warnings.read(r)))
   for _, line in ipairs(r.logs) do
     print("log: " .. output.clean(line))
   end
@@ -165,7 +166,7 @@ local function run(c, call)
   send(c, call, kind, body)
   if read then
     local has_subject = body.topic or body.member or o.assignment or o.passes or o.request or o.new
-    review.advise(c, call, { candidates = not has_subject and read.texts or nil, reported = call.value.warnings,
+    review.advise(c, call, { candidates = not has_subject and read.texts or nil, reported = warnings.read(call.value),
       warnings = read.warnings, notes = not has_subject and stored.warn_of_missing(c, read) or nil })
   end
 end

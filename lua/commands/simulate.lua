@@ -13,6 +13,7 @@ local progress = require "veena.progress"
 local simulate_report = require "veena.commands.simulate_report"
 local spec = require "veena.spec"
 local term = require "veena.term"
+local warning_records = require "veena.spec.warnings"
 
 local advice = require "veena.spec.advice"
 local overrides = require "veena.spec.overrides"
@@ -281,7 +282,7 @@ local function plan_for_kafka(call, fleet, scenario, candidates, texts)
   local failure = try(kafka.finish, plan, o, { report = r, final = final, candidates = candidates, overrides = texts },
     { policies = policies, settings = spec.json((spec.describe(cluster, ""))).settings })
   simulate_report.show(call, r, function() kafka.show_commands(plan, o, r) end)
-  warn(advice.of_policies(policies))
+  warn(warning_records.messages(advice.of_policies(policies)))
   kafka.show_warnings(r)
   if failure and (o.out or o.batches) then
     io.stderr:write(("%s was not written, because %s\n"):format(o.out or o.batches, failure))
@@ -318,7 +319,7 @@ local function simulate(c, call)
   local cluster, policies, groups = prepare(fleet, candidates, texts, o["max-moves"], brokers ~= nil)
   local r, final = run(policies, cluster, scenario, groups)
   simulate_report.show(call, r)
-  warn(advice.after_simulation(policies, r))
+  warn(warning_records.messages(advice.after_simulation(policies, r)))
   if o.out and r.converged then
     local changed = {}
     for kind, policy in pairs(policies) do

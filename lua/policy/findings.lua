@@ -1,41 +1,53 @@
 -- The warnings of one review, and which of them speak against the change.
 --
--- A warning does not if the active policies get it too, or if the folder's file of accepted warnings lists it.
+-- A warning does not if it is advisory, if the active policies get it too, or if the folder's file of accepted warnings
+-- lists it.
 
 local files = require "veena.files"
 local folder = require "veena.policy.folder"
+local legacy = require "veena.spec.legacy_warnings"
 local output = require "veena.output"
 local texts = require "veena.policy.texts"
+local warnings = require "veena.spec.warnings"
 
 local findings = {}
 
 findings.ACCEPTED = "accepted-warnings.txt"
 
--- These warnings count partitions, and are worse with a higher count.
-local WITH_COUNT = {
-  "^(the rule .- cannot be met for )(%d+)( of the [^,]+)",
-  "^(the replicas of )(%d+)( of the partitions would be in fewer sites.*)",
-  "^(the rule .- also binds workers, and )(%d+)( of their shards break it)",
-}
+---A warning that the command makes itself, and on whose kind nothing depends, can be a plain message.
+---@alias veena.Warnings (veena.Warning|string)[]
 
----Returns a warning without its advice, and without the examples, counts and line numbers that vary between runs.
----@param text string
----@return string key it is its own key
----@return integer count of the partitions concerned, or 1
-function findings.identify(text)
-  local line = output.clean(text:match("^%s*([^\r\n]*)")):gsub("^warning: ", ""):gsub("; .*", "")
-  for _, pattern in ipairs(WITH_COUNT) do
-    local before, count, after = line:match(pattern)
-    if before then
-      return before .. "some" .. after, math.tointeger(count) or 1
-    end
+---@param warning veena.Warning|string
+---@return veena.Warning
+local function to_record(warning)
+  if type(warning) == "string" then
+    return warnings.new("other", { message = warning })
   end
-  line = line:match("^(%l+, seed %d+):") or line
-  return (line:gsub(" for %S+/%d+ on [^:%s]+", ""):gsub("(%S):%d+: ", "%1: "):gsub("[:%s]+$", "")), 1
+  return warning
+end
+
+local function first_line(text)
+  return (output.clean(text:match("^%s*([^\r\n]*)")):gsub("^warning: ", ""))
+end
+
+---Returns the warning's line for accepted-warnings.txt, which is the same in every run.
+---@param warning veena.Warning
+---@return string
+local function key_of(warning)
+  return legacy.generalize(first_line(warnings.key(warning)))
+end
+
+---Returns the key of a line of accepted-warnings.txt, which is a key or a whole message.
+---@param line string
+---@return string
+function findings.identify(line)
+  return key_of(warnings.from_message(first_line(line)))
 end
 
 ---@class veena.Finding
 ---@field key string
+---@field code string
+---@field rule? string
 ---@field count integer
 ---@field is_comparable boolean the active policies may get the same warning
 ---@field cases? veena.BrokenCase[] for a broken rule, the replicas that break it
@@ -68,42 +80,50 @@ function Findings:show(text)
   self.seen[text] = true
 end
 
-local function add(self, text, is_comparable)
-  local key, count = findings.identify(text)
+---@param warning veena.Warning
+local function add(self, warning, is_comparable)
+  if warning.advisory then
+    return
+  end
+  local key = key_of(warning)
+  local count = warning.count or 1
   for _, finding in ipairs(self.open) do
     if finding.key == key then -- Each group of workers has a warning of its own.
-      finding.count = finding.count + (self.seen[text] and 0 or count)
+      finding.count = finding.count + (self.seen[warning.message] and 0 or count)
       return
     end
   end
-  table.insert(self.open, { key = key, count = count, is_comparable = is_comparable })
+  table.insert(self.open,
+    { key = key, code = warning.code, rule = warning.rule, count = count, is_comparable = is_comparable })
 end
 
 ---Counts warnings that the command has already printed.
----@param list string[]?
+---@param list veena.Warning[]?
 function Findings:add_reported(list)
-  for _, text in ipairs(list or {}) do
-    add(self, text, true)
-    self.seen[text] = true
+  for _, warning in ipairs(list or {}) do
+    add(self, warning, true)
+    self.seen[warning.message] = true
+  end
+end
+
+local function add_and_show(self, list, is_comparable)
+  for _, given in ipairs(list or {}) do
+    local warning = to_record(given)
+    add(self, warning, is_comparable)
+    self:show(warning.message)
   end
 end
 
 ---Prints and counts warnings about the policies.
----@param list string[]?
+---@param list veena.Warnings?
 function Findings:warn(list)
-  for _, text in ipairs(list or {}) do
-    add(self, text, true)
-    self:show(text)
-  end
+  add_and_show(self, list, true)
 end
 
 ---Prints and counts warnings about the change itself, which the active policies cannot excuse.
----@param list string[]?
+---@param list veena.Warnings?
 function Findings:object(list)
-  for _, text in ipairs(list or {}) do
-    add(self, text, false)
-    self:show(text)
-  end
+  add_and_show(self, list, false)
 end
 
 ---Records where the rules that have a warning are broken.
@@ -119,7 +139,7 @@ function Findings:add_cases(list)
     end
   end
   for _, finding in ipairs(self.open) do
-    local found = by_rule[finding.key:match("^the rule (.*) cannot be met for some of the partitions$")] or {}
+    local found = finding.code == "rule_unmet" and by_rule[finding.rule] or {}
     finding.cases, finding.listed = found.cases, found.listed
   end
 end

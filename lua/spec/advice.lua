@@ -2,6 +2,7 @@
 
 local samples = require "veena.spec.samples"
 local veena = require "veena.spec"
+local warning_records = require "veena.spec.warnings"
 
 local advice = {}
 
@@ -21,18 +22,44 @@ return { params = require("shipped.rebalance").params, plan = function(cluster)
   return {}
 end }]]
 
----Returns the policy's own warnings, and one for each function whose name is close to that of an optional one.
+-- No released policy or manual requires a module below `engine`, so all of them are private.
+local function add_private_modules(warnings, file, source)
+  for _, required in ipairs(veena.required_modules(source)) do
+    if required.module:find("^engine%.") then
+      required.file = file
+      table.insert(warnings, warning_records.new("private_module", required))
+    end
+  end
+end
+
+local function sorted_keys(map)
+  local keys = {}
+  for key in pairs(map) do
+    table.insert(keys, key)
+  end
+  table.sort(keys)
+  return keys
+end
+
+---Returns the policy's own warnings, one for each function whose name is close to that of an optional one, and one for
+---each use of a private module.
 ---@param policy userdata
----@return string[]
+---@return veena.Warning[]
 function advice.warnings(policy)
-  local warnings, fields = veena.inspect(policy).warnings, veena.fields(policy)
+  local fields = veena.fields(policy)
+  local info = veena.inspect(policy)
+  local warnings = warning_records.read(info)
   for name in pairs(fields) do
     for _, known in ipairs(OPTIONAL) do
       local shared = known == "allowed" and "all?ow" or "check_?par"
       if not fields[known] and name:lower():find(shared) and #name <= #known + 3 then
-        warnings[#warnings + 1] = ("the function '%s' is never called; did you mean '%s'?"):format(name, known)
+        table.insert(warnings, warning_records.new("misspelt_function", { name = name, expected = known }))
       end
     end
+  end
+  add_private_modules(warnings, info.name, info.source)
+  for _, name in ipairs(sorted_keys(info.lib)) do
+    add_private_modules(warnings, "lib." .. name, info.lib[name])
   end
   return warnings
 end
@@ -263,14 +290,17 @@ end
 ---Returns a warning for each rule that is still broken when a simulation has come to rest. Shared sites are left out,
 ---because a fleet with few sites has them under any policy.
 ---@param report table
----@return string[]
+---@return veena.Warning[]
 function advice.uncorrected(report)
   local warnings = {}
   for _, part in ipairs{ report, table.unpack(report.workers or {}) } do
+    local code = "rule_unmet_for_shards"
+    if part == report then
+      code = "rule_unmet"
+    end
     for _, v in ipairs(part.converged and part.after.violations or {}) do
       if v.goal ~= "sites" and not v.goal:find("^sites:") then
-        table.insert(warnings, ("the rule %s cannot be met for %d of the %s, such as %s"):format(v.goal, v.partitions,
-          part == report and "partitions" or "workers' shards", v.example))
+        table.insert(warnings, warning_records.new(code, { rule = v.goal, count = v.partitions, example = v.example }))
       end
     end
   end
@@ -279,13 +309,15 @@ end
 
 ---Returns the warnings that the policies have raised during a simulation.
 ---@param policies table<string, userdata> by kind
----@return string[]
+---@return veena.Warning[]
 function advice.of_policies(policies)
   local warnings, seen = {}, {}
   for _, kind in ipairs{ "placement", "rebalance", "failover", "liveness" } do
-    for _, warning in ipairs(policies[kind] and veena.inspect(policies[kind]).warnings or {}) do
-      -- A hook that fails names another partition in each pass, and one example is enough.
-      local key = warning:match("^(the goal .-) for ") or warning
+    for _, warning in ipairs(warning_records.read(policies[kind] and veena.inspect(policies[kind]))) do
+      local key = warning.message
+      if warning.code == "hook_failed" then -- It names another partition in each pass, and one example is enough.
+        key = ("%s\n%s"):format(warning.goal, warning.hook)
+      end
       if not seen[key] then
         seen[key] = true
         table.insert(warnings, warning)
@@ -298,7 +330,7 @@ end
 ---Returns the warnings about broken rules, and those of the policies.
 ---@param policies table<string, userdata> by kind
 ---@param report table
----@return string[]
+---@return veena.Warning[]
 function advice.after_simulation(policies, report)
   local warnings, raised = advice.uncorrected(report), advice.of_policies(policies)
   return table.move(raised, 1, #raised, #warnings + 1, warnings)

@@ -7,6 +7,7 @@ local advice = require "veena.spec.advice"
 local idle_servers = require "veena.spec.idle_servers"
 local liveness_rules = require "veena.spec.rules"
 local overrides = require "veena.spec.overrides"
+local warning_records = require "veena.spec.warnings"
 local workers = require "veena.spec.workers"
 
 local ask = {}
@@ -104,8 +105,11 @@ end
 local function load(c, kind, text, warnings, changes, is_held_back)
   local source = { source = text.source, name = text.name, lib = text.lib, engine = text.engine,
     tolerates_errors = not (text.active or changes) }
-  return run(kind, overrides.apply, c, { kind = kind, text = source, active = text.active or text,
-    params = changes, is_held_back = is_held_back }, warnings)
+  local messages = {}
+  local policy, settings = run(kind, overrides.apply, c, { kind = kind, text = source, active = text.active or text,
+    params = changes, is_held_back = is_held_back }, messages)
+  warning_records.add(warnings, "parameter", messages)
+  return policy, settings
 end
 
 -- A broken policy of another kind must not block a push.
@@ -114,11 +118,20 @@ local function load_other(c, texts, kind)
   return loads and policy or nil
 end
 
+local LAYOUT_WITHOUT_GOALS = "--!veena 2\nreturn { goals = function() return {} end }"
+
+-- Returns whether the layout is the cause of a placement that places nothing.
+local function is_placed_without_goals(veena, c, args)
+  local ok, result = pcall(veena.try, veena.shipped("placement"), c, { topic = args.topic, partitions = args.partitions,
+    placement = args.placement, layout = veena.policy{ source = LAYOUT_WITHOUT_GOALS } })
+  return ok and result.intents[1] ~= nil
+end
+
 -- A layout runs in three built-in policies.
 local function smoke_layout(veena, texts, c, policy, out)
   local placement = load_other(c, texts, "placement")
   local warnings, hint = run("layout", idle_servers.review, c, { layout = policy, placement = placement })
-  add_all(out.warnings, warnings)
+  warning_records.add(out.warnings, "depends_on_servers", warnings)
   for _, kind in ipairs{ "placement", "rebalance", "failover" } do
     local args = samples[veena.kinds[kind].subject](c)
     if args then
@@ -128,15 +141,15 @@ local function smoke_layout(veena, texts, c, policy, out)
         result.message = result.message .. (hint or "")
       end
       assert(ok, result)
-      add_all(out.warnings, result.warnings)
-      if kind == "placement" and tostring(result.reason):find("^the goal .* forbids every eligible member") then
-        table.insert(out.warnings, "a new topic without labels would not be placed: " .. result.reason)
+      add_all(out.warnings, warning_records.read(result))
+      if kind == "placement" and not result.intents[1] and is_placed_without_goals(veena, c, args) then
+        table.insert(out.warnings, warning_records.new("topic_not_placed", { reason = tostring(result.reason) }))
       end
     end
-    out.warnings[#out.warnings + 1] = advice.ignores_layout(kind, texts[kind])
+    warning_records.add(out.warnings, "ignores_layout", { advice.ignores_layout(kind, texts[kind]) })
   end
   local goals = run("layout", advice.list_goals, c, { layout = policy, placement = placement }, texts.rebalance.params)
-  add_all(out.warnings, advice.unused_parts(c, policy, goals))
+  warning_records.add(out.warnings, "unused_goal_part", advice.unused_parts(c, policy, goals))
 end
 
 -- Goals come from the layout and from parameters of the placement policy, so a new version of either can drop one.
@@ -153,8 +166,11 @@ local function warn_about_dropped_goals(veena, texts, c, new, out)
   local ok, dropped = pcall(function() return advice.dropped_goals(list_goals{}, list_goals(new)) end)
   if ok and dropped[1] then
     out.dropped_goals = dropped
-    table.insert(out.warnings, ("this %s drops the goals: %s"):format(new.layout and "layout" or "placement policy",
-      table.concat(dropped, ", ")))
+    local code = "placement_drops_goals"
+    if new.layout then
+      code = "layout_drops_goals"
+    end
+    table.insert(out.warnings, warning_records.new(code, { goals = table.concat(dropped, ", ") }))
   end
 end
 
@@ -162,7 +178,7 @@ end
 local function warn_about_dropped_rules(veena, text, policy, out)
   local ok, dropped = pcall(function() return liveness_rules.dropped_own(veena.policy(text.active), policy) end)
   for _, name in ipairs(ok and dropped or {}) do
-    table.insert(out.warnings, ("this liveness policy drops the rule %s, which the active one has"):format(name))
+    table.insert(out.warnings, warning_records.new("liveness_drops_rule", { rule = name }))
   end
 end
 
@@ -182,7 +198,8 @@ local function warn_about_rules(veena, texts, c, changes, warnings)
   for name, value in pairs(layout and changes or {}) do
     if veena.rule_params[name] and value ~= veena.null
       and (veena.params(layout)[name] == nil or (texts.layout.params or {})[name] ~= nil) then
-      warnings[#warnings + 1] = ("%s has no effect under the active layout; see `veena policy set layout`"):format(name)
+      warning_records.add(warnings, "parameter",
+        { ("%s has no effect under the active layout; see `veena policy set layout`"):format(name) })
     end
   end
 end
@@ -197,12 +214,10 @@ local function has_undeclared(veena, policy, stored)
   return false
 end
 
-local function without_repeats(veena, list)
-  local distinct, seen = veena.list(), {}
-  for _, item in ipairs(list) do
-    distinct[#distinct + 1], seen[item] = not seen[item] and item or nil, true
-  end
-  return distinct
+local function with_warnings(veena, response, warnings)
+  response.warnings = veena.list()
+  warning_records.write(response, warnings)
+  return response
 end
 
 local function uses_modules_of_format_5(text)
@@ -240,8 +255,8 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
     end
     local info = veena.inspect(policy)
     if kind == "liveness" then
-      out.warnings[#out.warnings + 1] = advice.held_verdicts(c, policy)
-      out.warnings[#out.warnings + 1] = advice.missing_verdicts(c, policy)
+      warning_records.add(out.warnings, "verdict_held", { advice.held_verdicts(c, policy) })
+      warning_records.add(out.warnings, "verdict_missing", { advice.missing_verdicts(c, policy) })
       if text.active then
         warn_about_dropped_rules(veena, text, policy, out)
       end
@@ -251,8 +266,10 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
       out.needs_format_6 = out.needs_format_6 or liveness_rules.needs_format_6(policy, text)
     end
     add_all(out.warnings, advice.warnings(policy))
-    out.warnings[#out.warnings + 1] = has_layout and text.active and advice.ignores_layout(kind, text) or nil
-    add_all(out.warnings, advice.unused_replacements(kind, policy))
+    if has_layout and text.active then
+      warning_records.add(out.warnings, "ignores_layout", { advice.ignores_layout(kind, text) })
+    end
+    warning_records.add(out.warnings, "unused_module", advice.unused_replacements(kind, policy))
     out.overrides[kind] = info.overrides
     out.engines[kind] = info.engine ~= "unrecorded" and info.engine or nil
     out.needs_format_5 = out.needs_format_5 or uses_modules_of_format_5(text)
@@ -268,8 +285,7 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
     warn_about_dropped_goals(veena, texts, c, new, out)
     warn_about_workers(veena, texts, c, new, out)
   end
-  out.warnings = without_repeats(veena, out.warnings)
-  return out, policy, settings
+  return with_warnings(veena, out, out.warnings), policy, settings
 end
 
 function ask.smoke(veena, texts, c, kinds, _, is_held_back)
@@ -425,12 +441,13 @@ local function review_change(veena, texts, c, kind, policies, warnings, began)
   for name, text in pairs(texts) do
     unchanged[name] = not text.active and text or nil
   end
-  add_all(warnings, advice.split_modules({ texts[kind].active and texts[kind] }, unchanged))
+  local split = advice.split_modules({ texts[kind].active and texts[kind] }, unchanged)
+  warning_records.add(warnings, "split_module", split)
   if kind == "liveness" then
     local deadline_ms = math.max(began + REVIEW_MS, veena.now_ms() + FAULT_TRIAL_MIN_MS)
     local trial = require("veena.spec.faults").try(policies, c, deadline_ms)
-    add_all(warnings, trial.errors)
-    add_all(warnings, trial.warnings)
+    warning_records.add(warnings, "fault_trial", trial.errors)
+    warning_records.add(warnings, "fault_trial", trial.warnings)
     return { members = trial.rows, untried = trial.untried }
   end
 end
@@ -524,7 +541,7 @@ function ask.try(veena, texts, c, kind, args, _, records_engine, file_modules)
     error("passes: only layout, placement and rebalance support several passes", 0)
   end
   local began = veena.now_ms()
-  local warnings = veena.list()
+  local warnings = {}
   local policy, settings = load(c, kind, text, warnings, args.params)
   if args.show_params then
     local defaults = run(kind, veena.params, veena.policy(over(text, {}, { "params", "active" })))
@@ -534,11 +551,11 @@ function ask.try(veena, texts, c, kind, args, _, records_engine, file_modules)
   c = next(settings) and c:with{ settings = settings } or c
   if args.simulate then
     local report, findings, policies = simulate(texts, c, kind, policy, args.simulate, groups)
-    warnings[#warnings + 1] = advice.missing_reports(c)
+    warning_records.add(warnings, "missing_reports", { advice.missing_reports(c) })
     add_all(warnings, findings)
     local fault_trial = (text.active or args.params) and review_change(veena, texts, c, kind, policies, warnings, began)
-    return without_intents(veena, c, { simulation = report, fault_trial = fault_trial,
-      warnings = without_repeats(veena, warnings), ms = veena.now_ms() - began })
+    local fields = { simulation = report, fault_trial = fault_trial, ms = veena.now_ms() - began }
+    return with_warnings(veena, without_intents(veena, c, fields), warnings)
   end
   local layout = kind == "layout" and policy or texts.layout.active and load(c, "layout", texts.layout, {})
     or veena.policy(over(texts.layout, { tolerates_errors = true }, {}))
@@ -571,9 +588,11 @@ function ask.try(veena, texts, c, kind, args, _, records_engine, file_modules)
     add_all(warnings, workers.check_rules({ rebalance = policy, placement = placement, layout = layout }, groups))
   end
   add_all(warnings, advice.warnings(policy))
-  warnings[#warnings + 1] = out.intents[1] and out.not_called
-  out.ms, out.warnings = veena.now_ms() - began, warnings
-  return out
+  if out.intents[1] then
+    warning_records.add(warnings, "not_called", { out.not_called })
+  end
+  out.ms = veena.now_ms() - began
+  return with_warnings(veena, out, warnings)
 end
 
 return ask

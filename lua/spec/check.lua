@@ -19,6 +19,7 @@ local shrink = require "veena.spec.shrink"
 local tell = require "veena.spec.tell"
 local trial = require "veena.spec.trial"
 local veena = require "veena.spec"
+local warning_records = require "veena.spec.warnings"
 
 local CLUSTERS = 200
 local LOAD_EVERY = 25 -- clusters for each one with realistic brokers
@@ -183,8 +184,8 @@ return function(p, options)
       and (options.all or not failures[1])
     for _, f in ipairs(is_due and check_load(policies, case.seed, hints, left_load) or {}) do
       if not is_strict then
-        warnings[#warnings + 1] = ("%s, seed %d: %s; --strict makes this a failure")
-          :format(f.property, f.seed, f.message)
+        table.insert(warnings, warning_records.new("property_violated",
+          { property = f.property, seed = f.seed, problem = f.message }))
       elseif options.all or not failures[1] then
         failures[#failures + 1] = f
         if options.found then
@@ -209,11 +210,13 @@ return function(p, options)
     end
   end
   for _, kind in ipairs(veena.kinds) do
-    for _, text in ipairs(policies[kind.name] and advice.warnings(policies[kind.name]) or {}) do
-      -- These describe the random clusters, not the policy.
-      local is_about_cluster = text:find(": no partition reports a number") or text:find(": no member has the tag")
-      warnings[#warnings + 1] = not is_about_cluster and text or nil
+    for _, warning in ipairs(policies[kind.name] and advice.warnings(policies[kind.name]) or {}) do
+      if not warning_records.CODES[warning.code].is_about_cluster then
+        table.insert(warnings, warning)
+      end
     end
   end
-  return { ok = #failures == 0, ran = ran, warnings = warnings, failures = failures }
+  local result = { ok = #failures == 0, ran = ran, warnings = {}, failures = failures }
+  warning_records.write(result, warnings)
+  return result
 end

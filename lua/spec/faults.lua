@@ -141,7 +141,7 @@ function faults.try(policies, c, deadline_ms)
       elseif type(outcome) ~= "table" or not outcome.kind then
         error(outcome, 0)
       else
-        local key = outcome.message:gsub(" %(member .*", "") -- The same error for another member says nothing new.
+        local key = outcome.cause -- The same error for another member says nothing new.
         if not seen[key] then
           table.insert(errors, ("the liveness policy fails if %s %s: %s"):format(id, STATES[fault], outcome.message))
         end

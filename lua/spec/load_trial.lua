@@ -2,7 +2,9 @@
 
 local dice = require "veena.spec.dice"
 local leader = require "veena.spec.leader"
+local legacy = require "veena.spec.legacy_warnings"
 local veena = require "veena.spec"
+local warnings = require "veena.spec.warnings"
 
 local load_trial = {}
 
@@ -83,7 +85,7 @@ end
 ---@param turn veena.Turn
 function Trial:observe(turn)
   for _, line in ipairs(turn.logs) do
-    self.planners[#self.planners + 1] = line:match("^goal (.+) planned %d+ changes?$")
+    self.planners[#self.planners + 1] = legacy.find_planning_goal(line)
   end
 end
 
@@ -94,9 +96,9 @@ function Trial:run(limits)
   function run.observe(turn) self:observe(turn) end
   run.report.converged = run:settle(limits)
   -- An adapter warns about a change that an earlier goal rejects.
-  for _, warning in ipairs(veena.inspect(run.policies.rebalance).warnings) do
-    if warning:find("undoes the earlier goal", 1, true) then
-      self:fail("goals", "%s", warning)
+  for _, warning in ipairs(warnings.read(veena.inspect(run.policies.rebalance))) do
+    if warning.code == "goal_undone" then
+      self:fail("goals", "%s", warning.message)
     end
   end
   for _, o in ipairs(run.report.overfills) do

@@ -3,6 +3,7 @@
 
 local selectors = require "veena.spec.selectors"
 local veena = require "veena.spec"
+local warning_records = require "veena.spec.warnings"
 
 local workers = {}
 
@@ -72,19 +73,19 @@ end
 ---A rule that no worker meets moves nothing at first, so its push would be silent until the next deploy.
 ---@param policies table<string, userdata> by kind
 ---@param groups table[]
----@return string[] warnings
+---@return veena.Warning[]
 function workers.check_rules(policies, groups)
   local warnings = {}
   for _, group in ipairs(groups) do
     local ok, result = pcall(find_lasting_violations, policies, group)
     if ok then
       for _, v in ipairs(result) do
-        table.insert(warnings, ("the rule %s also binds workers, and %d of their shards break it, such as %s; "
-          .. "a shard that no worker may take stops with its present worker"):format(v.goal, v.partitions, v.example))
+        table.insert(warnings, warning_records.new("rule_binds_workers",
+          { rule = v.goal, count = v.partitions, example = v.example }))
       end
     else
-      table.insert(warnings, ("the rules fail on the workers of %s: %s"):format(workers.topics(group)[1],
-        type(result) == "table" and result.message or tostring(result)))
+      table.insert(warnings, warning_records.new("rules_fail_on_workers", { topic = workers.topics(group)[1],
+        problem = type(result) == "table" and result.message or tostring(result) }))
     end
   end
   return warnings

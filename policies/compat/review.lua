@@ -82,6 +82,7 @@ function legacy.split(policy)
   return nil, is_own(policy.judge) and policy.judge or nil, source, built_in_params(source, policy.params)
 end
 
+-- Such a measure is stored with only its reason. Every release has begun the reasons of the rule `slow` with this word.
 local function is_for_slowness(measure)
   return (measure.reason or ""):find("^writes ") ~= nil
 end

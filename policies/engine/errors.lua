@@ -11,11 +11,11 @@ local errors = {}
 
 local ANY_MEMBER = "*"
 
----@type fun(plan: engine.Plan, message: string)
-local function report(plan, message)
+---@type fun(plan: engine.Plan, message: string, goal: engine.Goal, hook: string?)
+local function report(plan, message, goal, hook)
   if not plan.first_error then
     plan.first_error = message
-    plan.cluster:hook_failed(message)
+    plan.cluster:hook_failed(message, goal.name, hook)
   end
 end
 
@@ -23,7 +23,7 @@ end
 ---@type fun(plan: engine.Plan, goal: engine.Goal, problem: string, p: engine.Partition?, m: any, hook: string?)
 function errors.add(plan, goal, problem, p, m, hook)
   local message = ("the goal %s: %s"):format(goal.name, problem)
-  report(plan, message)
+  report(plan, message, goal, hook)
   if p then
     local field = hook == "leader_cost" and "leader_errors" or "errors"
     p[field], p.error_of = p[field] or {}, p.error_of or {}
@@ -33,7 +33,7 @@ end
 
 ---@type fun(plan: engine.Plan, goal: engine.Goal, problem: string, topic: string)
 function errors.hold_topic(plan, goal, problem, topic)
-  errors.add(plan, goal, problem)
+  errors.add(plan, goal, problem, nil, nil, "applies")
   goal.held_topics[topic] = problem
 end
 

@@ -82,7 +82,8 @@ function rule.leader_goal(options)
       return -- Any site may have topics to lead.
     end
     if not sites[options.leader_site] then
-      veena.warn(("leader_site: no member has the tag %s=%s"):format(options.site_tag, options.leader_site))
+      veena.warn(("leader_site: no member has the tag %s=%s"):format(options.site_tag, options.leader_site),
+        { code = "unknown_tag" })
       return
     end
     -- The members of other sites lead nothing, so the balance of leaders must not try to give them a share.

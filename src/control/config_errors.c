@@ -77,7 +77,7 @@ static const char *find_syntax_error(struct str source, const char *message)
 
 /* ---- messages ---- */
 
-/* The last word of the first quotation in a message. */
+/* The last word of the first quotation in a message, which in Lua's own errors is the variable. */
 static struct str quoted_name(const char *message)
 {
 	const char *open = strchr(message, '\''), *close = open ? strchr(open + 1, '\'') : NULL;
@@ -90,27 +90,21 @@ static struct str quoted_name(const char *message)
 }
 
 /* The sandbox writes its messages for the authors of policies. */
-static const char *reword(struct arena *a, const char *message)
+static const char *reword(struct arena *a, const struct sandbox_fault *fault, const char *message)
 {
-	const struct str text = str_of(message), name = quoted_name(message);
-	const char *unavailable = strstr(message, " is not available in policies");
-	if (!unavailable)
-		unavailable = strstr(message, " needs policy API");
-	if (unavailable)
-		return arena_printf(a, "%.*s is not available in a configuration file", (int)(unavailable - message),
-		                    message);
-	if (str_starts(text, STR_LIT("undefined global")) && (str_is(name, "os") || str_is(name, "io")))
-		return "os and io are not available in a configuration file; use VEENA_* variables or flags";
-	if (str_starts(text, STR_LIT("undefined global")))
-		return arena_printf(a, "'" STR_FMT "' is not defined; put text in quotes, or use true or false",
-		                    STR_ARG(name));
-	if (str_starts(text, STR_LIT("global variables")))
-		return arena_printf(a, "'" STR_FMT "' is set outside the table of settings; write " CONFIG_EXAMPLE,
-		                    STR_ARG(name));
-	if (str_starts(text, STR_LIT("no module")))
-		return "a configuration file cannot load modules";
-	if (str_starts(text, STR_LIT("unknown policy API")))
-		return "expected '--!veena 1' or '--!veena 2'";
+	const char *name = fault->name;
+	switch (fault->error) {
+	case SANDBOX_ERROR_UNAVAILABLE: return arena_printf(a, "%s is not available in a configuration file", name);
+	case SANDBOX_ERROR_GLOBAL_READ:
+		if (strcmp(name, "os") == 0 || strcmp(name, "io") == 0)
+			return "os and io are not available in a configuration file; use VEENA_* variables or flags";
+		return arena_printf(a, "'%s' is not defined; put text in quotes, or use true or false", name);
+	case SANDBOX_ERROR_GLOBAL_WRITE:
+		return arena_printf(a, "'%s' is set outside the table of settings; write " CONFIG_EXAMPLE, name);
+	case SANDBOX_ERROR_NO_MODULE: return "a configuration file cannot load modules";
+	case SANDBOX_ERROR_UNKNOWN_API: return "expected '--!veena 1' or '--!veena 2'";
+	case SANDBOX_ERROR_OTHER: break;
+	}
 	return message;
 }
 
@@ -138,9 +132,11 @@ const char *config_explain(struct arena *a, const char *path, struct str source,
 	const char *hint = format_hint(source, at != NULL);
 	const struct str line = line_of(source, number);
 	if (!at && number > 0) {
-		at = source_find_name(line, quoted_name(message));
+		const bool is_global =
+		    fault->error == SANDBOX_ERROR_GLOBAL_READ || fault->error == SANDBOX_ERROR_GLOBAL_WRITE;
+		at = source_find_name(line, is_global ? str_of(fault->name) : quoted_name(message));
 		at = at ? at : line.p;
 	}
 	return arena_printf(a, "%s: invalid configuration: %s%s", config_position(a, path, source, at),
-	                    reword(a, message), hint);
+	                    reword(a, fault, message), hint);
 }

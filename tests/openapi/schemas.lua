@@ -147,7 +147,9 @@ return {
 	policy = "+policy_record sha256 bytes:uint engine? state params?:any{} fault?:fault",
 	fault = "message line:int at:uint count:uint traceback? logs?:string[]",
 	policy_change = "version:uint policies:policy_record[] warnings?:string[] params?:any{} +policy_effects",
-	policy_effects = "settings?:any{} dropped_goals?:string[]",
+	policy_effects = "settings?:any{} dropped_goals?:string[] warning_details?:policy_warning[]",
+	policy_warning = [[code message advisory?:bool rule? count?:uint example? goal? goals? hook? topic? problem? reason?
+		name? expected? module? file? line?:uint]],
 	policy_history = "versions:policy_version[]",
 	policy_version = "version:uint source sha256? engine? author at:int note copy_of?:uint lib:string[] params?:any{}",
 	policy_try = [[source? kinds?:string{} lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}
@@ -157,7 +159,7 @@ return {
 	policy_trial = [[intents:trial_intent[] refused:trial_refusal[] logs:string[] reason? instructions:uint index:uint
 		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[]
 		params?:any{} defaults?:any{} simulation?:any{} worker_page_tokens?:string[] offline?:bool
-		summary? not_called? file_modules?:string{} fault_trial?:fault_trial]],
+		summary? warning_details?:policy_warning[] not_called? file_modules?:string{} fault_trial?:fault_trial]],
 	fault_trial = "members:fault_verdicts[] untried:uint",
 	fault_verdicts = "member silent slow crashed stopped",
 	trial_intent = "+policy_intent pass?:uint",
@@ -171,7 +173,7 @@ return {
 	decision_intent = "+policy_intent outcome code? index?:uint",
 	topic_explanation = "index:uint partitions:explanation[]",
 	partition_explanation = "topic_explanation",
-	explanation = [[partition:uint state since?:uint code reason blocked_by?:blocker decision_id? next
+	explanation = [[partition:uint state since?:uint code reason blocked_by?:blocker decision_id? decision_kind? next
 		records_lost_on? last_change?:last_change violations?:violation[] condition?:condition
 		blocker_condition?:condition]],
 	last_change = [[change at:uint index:uint message actor? policy?:policy_kind policy_version?:uint

@@ -96,6 +96,7 @@ local KIT = [[
 ---@field reason? string
 ---@field logs string[]
 ---@field warnings string[]
+---@field warning_details? { code: string, message: string, advisory: boolean? }[]
 ---@field instructions integer
 ---@field bytes integer
 ---@field offline? spec.Intent
@@ -258,6 +259,7 @@ local KIT = [[
 ---@field ran integer
 ---@field failures { property: string, about: string, seed: integer, message: string }[]
 ---@field warnings string[]
+---@field warning_details? { code: string, message: string, advisory: boolean? }[]
 
 ---@class spec.Kit
 ---@field cluster fun(description?: spec.Description): spec.Cluster

@@ -60,16 +60,17 @@ void policy_forget_corrected_faults(enum policy_kind k, const struct fsm_members
 	pthread_mutex_unlock(&faults.lock);
 }
 
-/* The error of a hook can name another partition in each pass. Its line identifies it, or for a wrong result, which has
- * no line, the text before the partition. */
+/* The error of a hook can name another partition in each pass. Its line identifies it. A wrong result has no line, so
+ * the goal and the hook identify that. */
 static bool is_same_fault(enum policy_kind k, const struct sandbox_fault *a, const struct sandbox_fault *b)
 {
 	if (a->line != b->line)
 		return false;
 	if (k == POLICY_LAYOUT && a->line > 0)
 		return true;
-	const char *partition = k == POLICY_LAYOUT ? strstr(a->message, " for ") : NULL;
-	return strncmp(a->message, b->message, partition ? (size_t)(partition - a->message) : sizeof(a->message)) == 0;
+	if (a->hook[0] || b->hook[0])
+		return strcmp(a->hook, b->hook) == 0;
+	return strcmp(a->message, b->message) == 0;
 }
 
 /* True when this is worth a line in the log: a fault that was not the last one seen there. */

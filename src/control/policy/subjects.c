@@ -34,6 +34,7 @@ void policy_subjects_blame(const struct policy_subjects *s, struct sandbox_fault
 		return;
 	const size_t len = strnlen(fault->message, ERROR_TEXT_MAX);
 	fault->subject = s->current->mark;
+	fault->cause_len = len;
 	snprintf(fault->message + len, sizeof(fault->message) - len, " (member " STR_FMT "%s%s)",
 	         STR_ARG(s->current->id), s->where[0] ? ", " : "", s->where);
 }

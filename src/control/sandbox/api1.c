@@ -97,14 +97,16 @@ const char *const sandbox_globals[] = {
 static LUA_JUMPS int no_such_global(lua_State *L)
 {
 	const char *name = lua_type(L, 2) == LUA_TSTRING ? lua_tostring(L, 2) : luaL_typename(L, 2);
-	return luaL_error(L, "undefined global '%s' in policy API 1; the first line '--!veena 2' selects standard Lua",
-	                  name);
+	return sandbox_raise(L, SANDBOX_ERROR_GLOBAL_READ, name,
+	                     "undefined global '%s' in policy API 1; the first line '--!veena 2' selects standard Lua",
+	                     name);
 }
 
 static LUA_JUMPS int no_new_global(lua_State *L)
 {
 	const char *name = lua_type(L, 2) == LUA_TSTRING ? lua_tostring(L, 2) : luaL_typename(L, 2);
-	return luaL_error(L, "global variables are not allowed; write 'local %s'", name);
+	return sandbox_raise(L, SANDBOX_ERROR_GLOBAL_WRITE, name, "global variables are not allowed; write 'local %s'",
+	                     name);
 }
 
 static LUA_JUMPS void push_math_library(lua_State *L)

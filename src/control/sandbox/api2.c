@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "control/sandbox/sandbox_internal.h"
 
 static const char string_meta_key;
@@ -14,9 +15,8 @@ static const char string_meta_key;
 
 static LUA_JUMPS int raise_restriction(lua_State *L)
 {
-	return luaL_error(L, "%s is not available in policies: %s",
-	                  (const char *)lua_touserdata(L, lua_upvalueindex(1)),
-	                  (const char *)lua_touserdata(L, lua_upvalueindex(2)));
+	const char *name = lua_touserdata(L, lua_upvalueindex(1)), *reason = lua_touserdata(L, lua_upvalueindex(2));
+	return sandbox_raise(L, SANDBOX_ERROR_UNAVAILABLE, name, "%s is not available in policies: %s", name, reason);
 }
 
 static LUA_JUMPS void push_restriction(lua_State *L, const char *name, const char *reason)
@@ -142,8 +142,9 @@ static LUA_JUMPS int lib_setmetatable(lua_State *L)
 	for (size_t i = 0; forbidden[i] && lua_istable(L, 2); i++) {
 		lua_pushstring(L, forbidden[i]);
 		if (lua_rawget(L, 2) != LUA_TNIL)
-			return luaL_error(L, "%s is not available in policies: it depends on garbage collection",
-			                  forbidden[i]);
+			return sandbox_raise(L, SANDBOX_ERROR_UNAVAILABLE, forbidden[i],
+			                     "%s is not available in policies: it depends on garbage collection",
+			                     forbidden[i]);
 		lua_pop(L, 1);
 	}
 	budget_enable_metatables(L);
@@ -187,9 +188,21 @@ static LUA_JUMPS int lib_misuse(lua_State *L)
 	return 0;
 }
 
+/* warn(message, { code = CODE, goal = NAME }). Stored policies may pass anything as the second argument. */
 static LUA_JUMPS int lib_warn(lua_State *L)
 {
-	sandbox_warn(L, luaL_checkstring(L, 1));
+	static const char *const names[] = { "code", "goal", "hook", "rule" };
+	const char *fields[2 * ARRAY_LEN(names) + 1] = { NULL };
+	const char *message = luaL_checkstring(L, 1);
+	const bool has_fields = lua_istable(L, 2);
+	for (size_t i = 0, count = 0; has_fields && i < ARRAY_LEN(names); i++) {
+		lua_pushstring(L, names[i]);
+		if (lua_rawget(L, 2) != LUA_TSTRING)
+			continue;
+		fields[count++] = names[i];
+		fields[count++] = lua_tostring(L, -1);
+	}
+	sandbox_warn_with_fields(L, message, fields);
 	return 0;
 }
 

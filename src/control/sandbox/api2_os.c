@@ -64,7 +64,8 @@ static LUA_JUMPS int os_time(lua_State *L)
 	date.tm_sec = read_field(L, "sec", 0);
 	lua_getfield(L, 1, "isdst");
 	if (lua_toboolean(L, -1))
-		return luaL_error(L, "isdst is not available in policies: times are in UTC");
+		return sandbox_raise(L, SANDBOX_ERROR_UNAVAILABLE, "isdst",
+		                     "isdst is not available in policies: times are in UTC");
 	const time_t seconds = timegm(&date);
 	if (seconds == -1)
 		return luaL_error(L, "the date is out of range");

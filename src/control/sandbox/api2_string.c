@@ -204,7 +204,8 @@ static LUA_JUMPS int string_format(lua_State *L)
 		arg++;
 		i += strspn(format.p + i, "0123456789.+-# ");
 		if (format.p[i] == 'p')
-			return luaL_error(L, "'%%p' is not available in policies: addresses differ between runs");
+			return sandbox_raise(L, SANDBOX_ERROR_UNAVAILABLE, "'%p'",
+			                     "'%%p' is not available in policies: addresses differ between runs");
 		if (format.p[i] == 's') {
 			api2_push_text(L, arg);
 			lua_replace(L, arg);

@@ -45,9 +45,11 @@ static LUA_JUMPS struct key read_key(lua_State *L, int index)
 	}
 	if (is_api2(L) && lua_istable(L, index))
 		return (struct key){ .rank = RANK_TABLE, .integer = (lua_Integer)budget_table_serial(L, index) };
-	if (!is_api2(L) || !sandbox_is_null(L, index))
-		luaL_error(L, "iteration over %s keys is not available in policies: veena cannot order them",
-		           luaL_typename(L, index));
+	if (!is_api2(L) || !sandbox_is_null(L, index)) {
+		const char *name = lua_pushfstring(L, "iteration over %s keys", luaL_typename(L, index));
+		sandbox_raise(L, SANDBOX_ERROR_UNAVAILABLE, name,
+		              "%s is not available in policies: veena cannot order them", name);
+	}
 	return (struct key){ .rank = RANK_NULL };
 }
 

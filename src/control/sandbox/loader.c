@@ -136,7 +136,18 @@ static LUA_JUMPS void push_globals(lua_State *L, int api)
 	lua_remove(L, -2);
 }
 
-static LUA_JUMPS void report(lua_State *L, const char *message, bool is_misuse)
+static void put_warning(struct buf *out, const char *text, const char *const *fields)
+{
+	buf_printf(out, "%s", text);
+	for (; fields && *fields; fields++) {
+		char clean[128];
+		(void)utf8_copy_clean(clean, sizeof(clean), (struct str){ *fields, strnlen(*fields, sizeof(clean)) });
+		buf_printf(out, "\x1f%s", clean);
+	}
+	buf_putc(out, '\n');
+}
+
+static LUA_JUMPS void report(lua_State *L, const char *message, const char *const *fields, bool is_misuse)
 {
 	struct buf *warnings = sandbox_of(L)->run.context.warnings;
 	const int top = lua_gettop(L);
@@ -152,19 +163,24 @@ static LUA_JUMPS void report(lua_State *L, const char *message, bool is_misuse)
 		if (!warnings)
 			sandbox_log(L, str_of(lua_pushfstring(L, "warning: %s", text)));
 		else if (warnings->len < WARNINGS_MAX && !strstr(buf_cstr(warnings), text))
-			buf_printf(warnings, "%s\n", text);
+			put_warning(warnings, text, fields);
 	}
 	lua_settop(L, top);
 }
 
 void sandbox_misuse(lua_State *L, const char *message)
 {
-	report(L, message, true);
+	report(L, message, NULL, true);
 }
 
 void sandbox_warn(lua_State *L, const char *message)
 {
-	report(L, message, false);
+	report(L, message, NULL, false);
+}
+
+void sandbox_warn_with_fields(lua_State *L, const char *message, const char *const *fields)
+{
+	report(L, message, fields, false);
 }
 
 /* ---- chunks ---- */
@@ -216,7 +232,8 @@ static LUA_JUMPS int push_function(lua_State *L, const char *name, struct str so
 		           (int)SANDBOX_SOURCE_MAX);
 	const int api = source_api(source);
 	if (api == 0)
-		luaL_error(L, "%s:1: unknown policy API; expected '--!veena 1' or '--!veena 2'", name);
+		sandbox_raise(L, SANDBOX_ERROR_UNKNOWN_API, name,
+		              "%s:1: unknown policy API; expected '--!veena 1' or '--!veena 2'", name);
 	luaL_checkstack(L, LUA_MINSTACK, name);
 	if (!shipped_bytecode_has(name, source)) /* Its comments must not cost a stored policy its budget. */
 		sandbox_charge_bytes(L, source.len);
@@ -317,7 +334,8 @@ int loader_require(lua_State *L)
 	if (lua_rawget(L, 2) != LUA_TNIL)
 		return 1;
 	if (!modules->find || !modules->find(modules->arg, name, &source))
-		return luaL_error(L, "no module '%s': %s", name.p, explain_missing(name));
+		return sandbox_raise(L, SANDBOX_ERROR_NO_MODULE, name.p, "no module '%s': %s", name.p,
+		                     explain_missing(name));
 	run_module(L, name.p, source);
 	lua_pushvalue(L, 1);
 	lua_pushvalue(L, -2);

@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <lauxlib.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -117,9 +118,37 @@ void sandbox_record_location(lua_State *L)
 	}
 }
 
+static const char coded_message_key;
+
+int sandbox_raise(lua_State *L, enum sandbox_error error, const char *name, const char *format, ...)
+{
+	struct sandbox_fault *fault = &sandbox_of(L)->run.fault;
+	va_list arguments;
+	fault->error = error;
+	snprintf(fault->name, sizeof(fault->name), "%.63s", name);
+	luaL_where(L, 1);
+	va_start(arguments, format);
+	lua_pushvfstring(L, format, arguments);
+	va_end(arguments);
+	lua_concat(L, 2);
+	lua_pushvalue(L, -1);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &coded_message_key);
+	return lua_error(L);
+}
+
+/* The policy may have caught the error of sandbox_raise, and failed later for another reason. */
+static void drop_stale_code(lua_State *L)
+{
+	lua_rawgetp(L, LUA_REGISTRYINDEX, &coded_message_key);
+	if (!lua_rawequal(L, 1, -1))
+		sandbox_of(L)->run.fault.error = SANDBOX_ERROR_OTHER;
+	lua_pop(L, 1);
+}
+
 /* The message handler converts the error object to a string while the budget still applies. */
 static LUA_JUMPS int on_error(lua_State *L)
 {
+	drop_stale_code(L);
 	if (!lua_isstring(L, 1) && !(luaL_callmeta(L, 1, "__tostring") && lua_isstring(L, -1)))
 		lua_pushfstring(L, "error object is a %s value", luaL_typename(L, 1));
 	lua_tostring(L, -1);
@@ -227,6 +256,7 @@ int sandbox_host_call(struct sandbox *sb, lua_CFunction fn, void *arg, int nresu
 	if (run->exceeded) {
 		size_t n = 0;
 		fault->kind = SANDBOX_FAULT_BUDGET;
+		fault->error = SANDBOX_ERROR_OTHER;
 		if (fault->line > 0)
 			n = (size_t)snprintf(fault->message, sizeof(fault->message), "%s:%d: ", run->chunk,
 			                     fault->line);

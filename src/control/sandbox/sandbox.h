@@ -38,6 +38,16 @@ extern const struct sandbox_budget sandbox_budget_pass;    /* plan, judge, finis
 
 enum sandbox_fault_kind { SANDBOX_OK, SANDBOX_FAULT_LOAD, SANDBOX_FAULT_RUNTIME, SANDBOX_FAULT_BUDGET };
 
+/* The errors that other modules must tell apart. */
+enum sandbox_error {
+	SANDBOX_ERROR_OTHER,
+	SANDBOX_ERROR_UNAVAILABLE, /* The sandbox, or this API, lacks the feature `name`. */
+	SANDBOX_ERROR_GLOBAL_READ,
+	SANDBOX_ERROR_GLOBAL_WRITE,
+	SANDBOX_ERROR_NO_MODULE,
+	SANDBOX_ERROR_UNKNOWN_API,
+};
+
 struct sandbox_fault {
 	enum sandbox_fault_kind kind;
 	int line;             /* in the chunk that failed; 0 = unknown */
@@ -45,6 +55,10 @@ struct sandbox_fault {
 	char traceback[1024]; /* innermost call first; each line ends in a newline */
 	char logs[2048];      /* the last lines that the run logged, in the same form */
 	uint64_t subject;     /* The mark of the member that it happened on, or 0; see control/policy/subjects.h. */
+	size_t cause_len;     /* With a subject: the length of the message without the part that names the member. */
+	char hook[128];       /* For an error in a layout's hook, the goal and the hook; otherwise empty. */
+	enum sandbox_error error;
+	char name[64]; /* what `error` is about */
 };
 
 const char *sandbox_fault_name(enum sandbox_fault_kind kind); /* "load", "runtime", "budget" */
@@ -93,16 +107,20 @@ bool sandbox_is_trusted(const struct sandbox *sb);
 
 /* The inputs and outputs of a decision. Without a context, a run has the wall clock and seed 0. */
 struct sandbox_context {
-	double now_s;         /* for os.time and os.date */
-	uint64_t seed;        /* for math.random */
-	struct buf *log;      /* may be NULL */
-	struct buf *warnings; /* NULL sends warnings to the log */
+	double now_s;    /* for os.time and os.date */
+	uint64_t seed;   /* for math.random */
+	struct buf *log; /* may be NULL */
+	/* A line for each warning: its message, then each field's name and value, all separated by the byte 0x1f. NULL
+	 * sends the messages to the log. */
+	struct buf *warnings;
 };
 void sandbox_set_context(struct sandbox *sb, const struct sandbox_context *context); /* before the first chunk loads */
 LUA_JUMPS void sandbox_log(lua_State *L, struct str line);
 /* Reports a misspelt option or value: an error if the policy and its modules all use API 2, otherwise a warning. */
 LUA_JUMPS void sandbox_misuse(lua_State *L, const char *message);
 LUA_JUMPS void sandbox_warn(lua_State *L, const char *message); /* once per run; never an error */
+/* `fields` has names and values in turn, and ends with NULL. lua/spec/warnings.lua lists the values of `code`. */
+LUA_JUMPS void sandbox_warn_with_fields(lua_State *L, const char *message, const char *const *fields);
 
 lua_State *sandbox_lua(struct sandbox *sb);
 struct sandbox *sandbox_of(lua_State *L);

@@ -149,6 +149,9 @@ LUA_JUMPS void api2_push_utf8(lua_State *L);
 LUA_JUMPS void api2_push_os(lua_State *L);
 LUA_JUMPS void api2_push_text(lua_State *L, int arg); /* tostring */
 LUA_JUMPS int api2_charged_call(lua_State *L);        /* a wrapper that charges for its first argument */
+/* Like luaL_error, and gives the fault a code and a name, unless the policy catches the error. */
+LUA_JUMPS int sandbox_raise(lua_State *L, enum sandbox_error error, const char *name, const char *format, ...);
+
 /* Sets a field of the table on top to a function that raises "NAME is not available in policies: REASON". */
 LUA_JUMPS void api2_restrict(lua_State *L, const char *name, const char *reason);
 

@@ -134,18 +134,25 @@ static LUA_JUMPS int table_unpack(lua_State *L)
 
 /* ---- sorting ---- */
 
+static LUA_JUMPS void reject_metamethod(lua_State *L, const char *name)
+{
+	if (luaL_getmetafield(L, 1, name) != LUA_TNIL)
+		sandbox_raise(L, SANDBOX_ERROR_UNAVAILABLE, name, "bad argument #1 to 'sort' (%s needs policy API 2)",
+		              name);
+}
+
 /* API 1 keeps Lua's quicksort, because stored policies may depend on how it orders ties. */
 static LUA_JUMPS int quicksort(lua_State *L)
 {
-	luaL_argcheck(L, luaL_getmetafield(L, 1, "__len") == LUA_TNIL, 1, "__len needs policy API 2");
+	reject_metamethod(L, "__len");
 	const lua_Integer n = list_length(L);
 	size_t text_bytes = 0;
 	uint64_t rounds = 1;
 	for (lua_Integer i = 1; i <= n; i++) {
 		if (lua_rawgeti(L, 1, i) == LUA_TSTRING)
 			text_bytes += lua_rawlen(L, -1);
-		luaL_argcheck(L, !lua_isnil(L, -1) || luaL_getmetafield(L, 1, "__index") == LUA_TNIL, 1,
-		              "__index needs policy API 2");
+		if (lua_isnil(L, -1))
+			reject_metamethod(L, "__index");
 		lua_pop(L, 1);
 		if (i % 256 == 0)
 			sandbox_charge(L, 256);

@@ -389,6 +389,7 @@ int luaopen_veena_spec(lua_State *L)
 		{ "describe", spec_describe },
 		{ "params", spec_params },
 		{ "inspect", spec_inspect },
+		{ "required_modules", spec_required_modules },
 		{ "fields", spec_fields },
 		{ "audit", spec_audit },
 		{ "worker_groups", spec_worker_groups },

@@ -160,7 +160,10 @@ LUA_JUMPS void spec_end_call(lua_State *L, struct spec_policy *p);
 LUA_JUMPS int spec_fields(lua_State *L);  /* veena.fields */
 LUA_JUMPS int spec_params(lua_State *L);  /* veena.params: the effective values */
 LUA_JUMPS int spec_inspect(lua_State *L); /* veena.inspect: { warnings =, api =, overrides = } */
-LUA_JUMPS void spec_push_warnings(lua_State *L, const struct spec_policy *p);
+/* veena.required_modules(source): { module =, line = } for each `require` of a literal name */
+LUA_JUMPS int spec_required_modules(lua_State *L);
+/* Sets `warnings` and `warning_details` in the table on top. */
+LUA_JUMPS void spec_set_warnings(lua_State *L, const struct spec_policy *p);
 LUA_JUMPS bool spec_policy_has(lua_State *L, int policy, const char *function); /* raises what loading it raises */
 LUA_JUMPS void spec_name_to_topic(lua_State *L, int view_at, int arg); /* a name at `arg` becomes the topic's record */
 

@@ -130,6 +130,7 @@ static LUA_JUMPS void raise_fault(lua_State *L, const struct sandbox_fault *f, b
 		lua_set_str(L, "policy", str_of(policy_kind_name(POLICY_LAYOUT)));
 	lua_set_str(L, "kind", str_of(sandbox_fault_name(f->kind)));
 	lua_set_str(L, "message", str_of(f->message));
+	lua_set_str(L, "cause", f->subject ? (struct str){ f->message, f->cause_len } : str_of(f->message));
 	lua_set_integer(L, "line", f->line);
 	lua_set_str(L, "traceback", str_of(f->traceback));
 	spec_push_lines(L, str_of(f->logs));
@@ -416,9 +417,37 @@ int spec_params(lua_State *L)
 	return 1;
 }
 
-void spec_push_warnings(lua_State *L, const struct spec_policy *p)
+void spec_set_warnings(lua_State *L, const struct spec_policy *p)
 {
+	spec_push_lines(L, STR_LIT(""));
+	lua_setfield(L, -2, "warnings");
+	if (p->trial.warnings.len == 0)
+		return;
+	spec_push_function(L, "veena.spec.warnings", "write_lines");
+	lua_pushvalue(L, -2);
 	spec_push_lines(L, (struct str){ (const char *)p->trial.warnings.data, p->trial.warnings.len });
+	lua_call(L, 2, 0);
+}
+
+int spec_required_modules(lua_State *L)
+{
+	struct str rest, name;
+	bool is_required;
+	rest.p = luaL_checklstring(L, 1, &rest.len);
+	const char *counted = rest.p;
+	lua_Integer line = 1, count = 0;
+	lua_newtable(L);
+	while (source_next_string(&rest, &name, &is_required)) {
+		if (!is_required)
+			continue;
+		for (; counted < name.p; counted++)
+			line += *counted == '\n';
+		lua_createtable(L, 0, 2);
+		lua_set_str(L, "module", name);
+		lua_set_integer(L, "line", line);
+		lua_rawseti(L, -2, ++count);
+	}
+	return 1;
 }
 
 int spec_inspect(lua_State *L)
@@ -443,7 +472,6 @@ int spec_inspect(lua_State *L)
 		lua_rawset(L, -3);
 	}
 	lua_setfield(L, -2, "lib");
-	spec_push_warnings(L, p);
-	lua_setfield(L, -2, "warnings");
+	spec_set_warnings(L, p);
 	return 1;
 }

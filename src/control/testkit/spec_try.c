@@ -677,8 +677,7 @@ int spec_try(lua_State *L)
 	lua_setfield(L, -2, "intents");
 	lua_pushvalue(L, TRY_REFUSED);
 	lua_setfield(L, -2, "refused");
-	spec_push_warnings(L, p);
-	lua_setfield(L, -2, "warnings");
+	spec_set_warnings(L, p);
 	spec_push_lines(L, (struct str){ (const char *)c->view.log->data, c->view.log->len });
 	lua_setfield(L, -2, "logs");
 	lua_set_integer(L, "instructions", (int64_t)p->trial.instructions);

@@ -57,14 +57,17 @@ static LUA_JUMPS int view_try_layout(lua_State *L)
 	return call_layout(L, true);
 }
 
-/* hook_failed(message) reports an error that the run survives. Only the first one of a run is kept. */
+/* hook_failed(message, goal, hook) reports an error that the run survives. Only the first one of a run is kept. */
 static LUA_JUMPS int view_hook_failed(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
 	const char *message = luaL_checkstring(L, 2);
+	const char *goal = luaL_optstring(L, 3, ""), *hook = luaL_optstring(L, 4, "");
 	if (v->sb && v->layout.text.p && v->hook_fault && v->hook_fault->kind == SANDBOX_OK) {
 		sandbox_describe_error(L, message, v->hook_fault);
-		sandbox_warn(L, message);
+		snprintf(v->hook_fault->hook, sizeof(v->hook_fault->hook), "%.100s %.24s", goal, hook);
+		sandbox_warn_with_fields(
+		    L, message, (const char *const[]){ "code", "hook_failed", "goal", goal, "hook", hook, NULL });
 	}
 	return 0;
 }

@@ -27,8 +27,14 @@ export function parseJson(name, text) {
   }
 }
 
-/** @param {{warnings?: string[]}} response */
-const warningsOf = ({ warnings = [] }) => warnings.map((text) => notice("warn", text));
+/**
+ * Advisory warnings are only in `warning_details`, which a leader before 0.7.0 does not send.
+ * @param {Api.HasWarnings} [response]
+ */
+const messagesOf = (response) => response?.warning_details?.map(({ message }) => message) ?? response?.warnings ?? [];
+
+/** @param {Api.HasWarnings} response */
+const warningsOf = (response) => messagesOf(response).map((text) => notice("warn", text));
 
 /** Changes with any policy, since a preview also runs those of other kinds. */
 const usePolicyStamp = () => usePolicies().data?.policies.map((p) => `${p.kind} ${p.version} ${p.sha256}`).join();
@@ -116,7 +122,7 @@ export class Draft {
       throw error;
     });
     if (revision !== this.revision) throw new Error("The input changed during the preview. Run it again.");
-    for (const text of data.warnings ?? data.intents?.[0]?.warnings ?? []) this.mark("warn", text);
+    for (const text of messagesOf(data.warnings ? data : data.intents?.[0])) this.mark("warn", text);
     return data;
   }
 
@@ -134,8 +140,9 @@ export class Draft {
     if (!SIMULATED.includes(this.kind)) return { lines: [], warnings: [] };
     return readChange()
       .then((change) => this.trial({ ...change, simulate: { add: 0 } }))
-      .then(({ simulation, fault_trial: faults, warnings = [] }) => ({
-        lines: [...simulation ? effectLines(simulation) : [], ...faults ? faultLines(faults) : []], warnings,
+      .then(({ simulation, fault_trial: faults, ...trial }) => ({
+        lines: [...simulation ? effectLines(simulation) : [], ...faults ? faultLines(faults) : []],
+        warnings: messagesOf(trial),
       }), (error) => ({ lines: [], warnings: [`The review failed: ${error.message}`] }));
   }
 
@@ -156,7 +163,7 @@ export class Draft {
       /** @type {import("./dialog.js").Preview["notes"]} */
       const notes = [["info", "The change takes effect at once, on all servers."]];
       for (const text of lines) notes.push(["plain", text]);
-      for (const text of new Set([...dry.intents[0]?.warnings ?? [], ...warnings])) notes.push(["warn", text]);
+      for (const text of new Set([...messagesOf(dry.intents[0]), ...warnings])) notes.push(["warn", text]);
       return { allowed: true, notes };
     };
     const run = async () => {

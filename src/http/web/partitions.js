@@ -72,12 +72,13 @@ export function partitionsView() {
 }
 
 /**
- * The reason of a partition at rest is that of a past decision, whose numbers may no longer be true.
+ * The reason of a partition at rest is that of a past decision, whose numbers may no longer be true. The
+ * server itself marks the reason of a failover as past.
  * @param {Api.Why} [why]
  */
 export function reasonOf(why) {
   if (!why?.reason) return undefined;
-  const isPast = why.code === "placed" && why.decision_id && !why.reason.startsWith("at its last change");
+  const isPast = why.code === "placed" && why.decision_id && why.decision_kind !== "failover";
   return isPast ? [muted("at its last change: "), ...prose(why.reason)] : prose(why.reason);
 }
 

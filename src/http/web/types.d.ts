@@ -49,8 +49,10 @@ declare namespace Api {
     maintenance?: { reason: string; author: string; until: number };
     drain?: { replicas_total: number; replicas_left: number; bytes_left?: number };
   }
+  interface Warning { code: string; message: string; advisory?: boolean }
+  interface HasWarnings { warnings?: string[]; warning_details?: Warning[] }
   interface DryRun {
-    would: boolean; intents: { warnings?: string[] }[]; reasons: { message: string }[]; warnings?: string[];
+    would: boolean; intents: HasWarnings[]; reasons: { message: string }[]; warnings?: string[];
     replicas?: number; bytes?: number;
   }
 
@@ -67,6 +69,7 @@ declare namespace Api {
   }
   interface Why {
     partition: number; code: string; reason: string; next: string; since?: number; decision_id?: string;
+    decision_kind?: string;
     blocked_by?: { member: string }; blocker_condition?: Condition; last_change?: { message: string };
     violations?: { goal: string; message: string }[];
   }
@@ -104,6 +107,7 @@ declare namespace Api {
   interface Trial {
     intents: Intent[]; refused: { intent?: Intent; code: string }[]; logs: string[]; reason?: string;
     warnings?: string[]; simulation?: Simulation; fault_trial?: FaultTrial; summary?: string;
+    warning_details?: Warning[];
   }
   interface FaultTrial { members: Record<"member" | "silent" | "slow" | "crashed" | "stopped", string>[]; untried: number }
   interface MemberScore { id: string; site?: string; state: string; replicas: number; leaders: number; bytes: number }

@@ -27,10 +27,11 @@ const struct record_type policy_patch_type = RECORD_TYPE("policy parameters", po
 
 /* The result of a smoke test, from lua/spec/ask.lua. */
 struct smoke {
-	struct str warnings;      /* JSON array */
-	struct str_map overrides; /* JSON objects by kind */
-	struct str_map engines;   /* by kind; empty if the version records none */
-	bool gated;               /* servers of 0.1.0 cannot run it */
+	struct str warnings;        /* JSON array */
+	struct str warning_details; /* JSON array */
+	struct str_map overrides;   /* JSON objects by kind */
+	struct str_map engines;     /* by kind; empty if the version records none */
+	bool gated;                 /* servers of 0.1.0 cannot run it */
 	bool needs_format_4, needs_format_5, needs_format_6;
 	struct str settings;      /* JSON object: the fleet settings that a placement policy sets */
 	struct str dropped_goals; /* JSON array: the active goals that the new policies lack */
@@ -42,6 +43,7 @@ struct smoke {
 
 static const struct field smoke_fields[] = {
 	FIELD(JSON, smoke, warnings, "warnings", 0),
+	FIELD(JSON, smoke, warning_details, "warning_details", FIELD_OPTIONAL),
 	FIELD(STR_MAP, smoke, overrides, "overrides", 0),
 	FIELD(STR_MAP, smoke, engines, "engines", 0),
 	FIELD(BOOL, smoke, gated, "gated", 0),
@@ -318,6 +320,10 @@ static void put_smoke(struct json_writer *w, const struct smoke *s)
 	if (s->warnings.len > 0) {
 		json_key(w, "warnings");
 		json_put_raw(w, s->warnings);
+	}
+	if (s->warning_details.len > 0) {
+		json_key(w, "warning_details");
+		json_put_raw(w, s->warning_details);
 	}
 	if (s->dropped_goals.len > 0) {
 		json_key(w, "dropped_goals");

@@ -54,8 +54,10 @@ static void put(const struct why *y, struct svc_condition condition, struct json
 	}
 	if (fsm_get_loss(y->txn, y->topic->name, y->partition, &lost_on))
 		json_field_str(w, "records_lost_on", lost_on);
-	if (y->word.id[0])
+	if (y->word.id[0]) {
 		json_field_cstr(w, "decision_id", y->word.id);
+		json_field_cstr(w, "decision_kind", policy_kind_name(y->word_kind));
+	}
 	json_field_cstr(w, "next", y->next);
 	if (blocker)
 		svc_write_condition(w, "blocker_condition", condition_of_member(y, blocker));

@@ -26,7 +26,8 @@ struct why {
 
 	/* The response. The state gives the code, the blocker, and the reason if nothing else does. */
 	struct svc_state state;
-	struct svc_last_word word; /* id "": no policy said anything of it */
+	struct svc_last_word word;  /* id "": no policy said anything of it */
+	enum policy_kind word_kind; /* the policy that `word` is from */
 	char reason[700], next[400];
 	uint64_t since_ms; /* Unix; 0 = not known */
 };

@@ -34,13 +34,19 @@ static void find_current_decision(struct why *y, enum policy_kind kind)
 {
 	struct svc_last_word word;
 
-	if (svc_control_last_word(kind, y->decisions, y->partition, 0, &word) && is_current(y, kind, &word))
+	if (svc_control_last_word(kind, y->decisions, y->partition, 0, &word) && is_current(y, kind, &word)) {
 		y->word = word;
+		y->word_kind = kind;
+	}
 }
 
 bool why_find_decision(struct why *y, enum policy_kind kind, raft_index index)
 {
-	return svc_control_last_word(kind, y->decisions, y->partition, index, &y->word);
+	const bool is_found = svc_control_last_word(kind, y->decisions, y->partition, index, &y->word);
+
+	if (is_found)
+		y->word_kind = kind;
+	return is_found;
 }
 
 void why_set_next(struct why *y, enum policy_kind kind, const char *text)

@@ -450,6 +450,7 @@ static void test_bad_files_are_refused(void **state)
 		{ "VEENA_ID=n1\nVEENA_HTTP=127.0.0.1:1\n", "environment file" },
 		{ "\xff\xfer", "UTF-8" },
 		{ "return require 'other'", "cannot load modules" },
+		{ "--!veena 2\npcall(require, 'other') error('my own')", "my own" },
 		{ "--!veena 2\nreturn { id = os.getenv('ID') }", "not available in a configuration file" },
 		{ "--!veena 9\nreturn {}", ":1:1: " },
 		{ "while true do end", "budget" },

@@ -10,7 +10,7 @@
 -- Every field of a description is optional. They take effect in this order:
 --
 --   servers    Only for Fleet.case: a count, by default 1, or the options of harness.new. With a count, the servers
---              own no partitions.
+--              own no partitions and keep their Raft leader through a pause of the machine.
 --   node       The server that gets the fleet's requests. The default is the Raft leader.
 --   timeouts   false sets the failure timers to an hour, so that the scripted brokers need no heartbeats.
 --   settings   Cluster settings.
@@ -170,7 +170,7 @@ end
 function Fleet.case(name, description, test)
 	local options = description.servers or 1
 	if type(options) == "number" then
-		options = { nodes = options, alone = options == 1, flags = { "--own-partitions", "off" } }
+		options = { nodes = options, alone = options == 1, steady = options > 1, flags = { "--own-partitions", "off" } }
 	end
 	harness.case(name, options, function(c) test(Fleet.build(c, description), c) end)
 end

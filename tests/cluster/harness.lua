@@ -303,7 +303,8 @@ end
 -- options: nodes (count, default 3), joiners (further nodes that are started by the test and come in by --join), flags
 -- (list for every node), faults (true: Node:faults works), alone (true: --bootstrap instead of --peers), dir (where its
 -- folder is made), disk (true: on a real disk), auth (the password of admin: clients must say who they are), tls (true:
--- certificates for clients and between nodes), real_hashes (true: passwords are hashed at the real cost).
+-- certificates for clients and between nodes), real_hashes (true: passwords are hashed at the real cost),
+-- steady (true: a pause of the machine does not change the Raft leader; a killed one is noticed by its closed port).
 function harness.new(options)
 	local members = options.nodes or 3
 	local count = members + (options.joiners or 0)
@@ -330,6 +331,7 @@ function harness.new(options)
 	c.auth_flags = { "--auth", "off" }
 	if options.auth then c:use_auth(options.auth) end
 	if options.tls then c:use_tls() end
+	if options.steady then c.flags = { "--election-ms", "4000", table.unpack(c.flags or {}) } end
 	c.join = table.concat(peers, ","):gsub("n%d+@", "")
 	if options.alone then
 		c.flags = { "--bootstrap", table.unpack(options.flags or {}) }

@@ -47,7 +47,7 @@ local function forms(node)
 	assert(conn:is_closed(), "a refused HEAD has no body")
 end
 
-harness.case("preconditions and request forms follow the RFCs", { nodes = 2 }, function(c)
+harness.case("preconditions and request forms follow the RFCs", { nodes = 2, steady = true }, function(c)
 	local node = c:follower()
 	harness.eventually(5000, "both servers are members", function()
 		return node:get("/v1/cluster/members/n1", 200) and node:get("/v1/cluster/members/n2", 200)

@@ -159,7 +159,7 @@ end
 
 describe("a replay under an Idempotency-Key", function()
 	harness.case("equals the first response, for every operation",
-		{ nodes = 3, auth = "a long password", flags = { "--own-partitions", "off" } }, function(c)
+		{ nodes = 3, steady = true, auth = "a long password", flags = { "--own-partitions", "off" } }, function(c)
 		local node, untested, sessions = c:follower(), keyed_routes(), {}
 		local twice = sender(node, untested)
 		local function register(id)

@@ -6,9 +6,8 @@ local http = require "cluster.http"
 
 local MEMBERS = "/v1/cluster/members"
 local PARTITIONS = harness.scaled(6000, 30000) -- One step updates 1,024.
--- With this election timeout, a busy machine does not change the leader. A killed one is noticed by its closed port.
-local OPTIONS = { nodes = 3, faults = true, auth = "steps-password",
-	flags = { "--own-partitions", "off", "--election-ms", "4000" } }
+local OPTIONS = { nodes = 3, faults = true, steady = true, auth = "steps-password",
+	flags = { "--own-partitions", "off" } }
 
 -- Three brokers have a replica of each partition, and never time out. Returns the headers for the requests of b1.
 local function fill(c)

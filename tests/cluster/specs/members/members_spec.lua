@@ -41,8 +41,8 @@ local function has(list, name)
 end
 
 describe("members", function()
-	harness.case(("answer %d requests alike on leader and follower"):format(#ROWS), { flags = { "--max-moves", "0" } },
-		function(c)
+	harness.case(("answer %d requests alike on leader and follower"):format(#ROWS),
+		{ steady = true, flags = { "--max-moves", "0" } }, function(c)
 			harness.eventually(10000, "three members", function()
 				return #c:leader():get("/v1/cluster/members", 200).json.members == 3
 			end)

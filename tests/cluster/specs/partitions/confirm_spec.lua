@@ -8,7 +8,7 @@ local function confirm(node, target, want)
 end
 
 describe("the leader's confirmation", function()
-	harness.case("says of topics and partitions what stands, on every node", {}, function(c)
+	harness.case("says of topics and partitions what stands, on every node", { steady = true }, function(c)
 		local made = c:leader():post("/v1/topics", { name = "orders", partitions = 3 }, 201).json
 		local child = c:leader():post("/v1/topics", { name = "copy", partitions = 3, parent = "orders" }, 201).json
 		local row = c:leader():get("/v1/topics/orders/partitions/1", 200).json

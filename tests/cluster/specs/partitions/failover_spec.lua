@@ -75,6 +75,7 @@ end
 describe("a data node that leads many partitions", function()
 	harness.case("is killed, and all have new leaders by one entry", {
 		flags = { "--own-partitions", "off", "--member-heartbeat-ms", "500", "--dead-after-s", "30" },
+		steady = true,
 	}, function(c)
 		-- Whoever hands over leads no more and is out of sync until it fetches, which these never do.
 		local fleet = Fleet.build(c, { brokers = BROKERS, settings = { failover_after_s = 3 }, paused = { "rebalance" } })

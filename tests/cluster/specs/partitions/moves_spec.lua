@@ -1,6 +1,7 @@
 -- Moves by HTTP: every row of the contract on the leader and on a follower; one move from its start to its end through
 -- any node.
 
+local Fleet = require "cluster.fleet"
 local ROWS = require "cluster.contracts.moves_rows"
 local contract = require "cluster.contract"
 local harness = require "cluster.harness"
@@ -8,7 +9,7 @@ local harness = require "cluster.harness"
 local MOVE = "/v1/topics/orders/partitions/%d/move"
 
 -- Nothing moves by itself, and no server takes a partition.
-local ONLY_BROKERS = { flags = { "--max-moves", "0", "--own-partitions", "off" } }
+local ONLY_BROKERS = { steady = true, flags = { "--max-moves", "0", "--own-partitions", "off" } }
 
 describe("moves", function()
 	harness.case(("answer %d requests alike on leader and follower"):format(#ROWS), ONLY_BROKERS, function(c)
@@ -19,6 +20,7 @@ describe("moves", function()
 			end
 			return #members == 3
 		end)
+		Fleet.build(c, { timeouts = false }) -- The brokers of the rows send no heartbeats.
 		contract.check(c, ROWS)
 	end)
 

@@ -14,7 +14,7 @@ local function ids(copies)
 end
 
 describe("a topic with replicas", function()
-	harness.case("is placed, handed over and given other copies", { nodes = 3 }, function(c)
+	harness.case("is placed, handed over and given other copies", { steady = true }, function(c)
 		local leader, follower = c:leader(), c:follower()
 		local made = follower:post("/v1/topics", { name = "orders", partitions = 6, replicas = 2 }, 201).json
 		assert.are.equal(2, made.replicas)
@@ -92,7 +92,7 @@ describe("a topic with replicas", function()
 	end)
 
 	-- Through any server, and the ends of logs are seen at the metadata leader alone.
-	harness.case("is told by its leaders how far their copies are", { nodes = 3 }, function(c)
+	harness.case("is told by its leaders how far their copies are", { steady = true }, function(c)
 		local leader, follower = c:leader(), c:follower()
 		local made = follower:post("/v1/topics", { name = "orders", partitions = 1, replicas = 3 }, 201).json
 		local copies = row(follower, 0).replicas

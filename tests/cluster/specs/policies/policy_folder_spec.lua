@@ -288,7 +288,7 @@ local function undo_restores_a_push(c)
 	sh:ok(PUSH .. "p && veena policy set layout max_per_broker=9")
 	sh:write("p/lib/fleet.lua", folder.module("new"))
 	sh:write("p/admission.lua", folder.ADMISSION)
-	local out = sh:ok(PUSH .. "p")
+	local out = sh:ok(PUSH .. "p --strict") -- A review that runs out of time would suggest another command.
 	assert.equal(1, select(2, out:gsub("`veena ", "")), out)
 	local undo = out:match("`(veena policy undo 3)`")
 	sh:ok(PUSH .. "p", "nothing was changed")

@@ -5,7 +5,7 @@ local http = harness.http
 
 describe("a cluster of three", function()
 	-- Read-your-writes through a follower: the 201 of a create means that this very node shows it.
-	harness.case("shows a create on the follower that took it, every time", {}, function(c)
+	harness.case("shows a create on the follower that took it, every time", { steady = true }, function(c)
 		local follower = c:follower()
 		local conn = assert(http.connect(follower.http_port))
 		local count = 1000
@@ -25,7 +25,7 @@ describe("a cluster of three", function()
 	end)
 
 	-- A 201 means placed: each partition has a live owner, and the three nodes share them evenly.
-	harness.case("places the partitions of a create", {}, function(c)
+	harness.case("places the partitions of a create", { steady = true }, function(c)
 		c:follower():post("/v1/topics", { name = "orders", partitions = 9 }, 201)
 		local rows = c:leader():get("/v1/topics/orders/assignments", 200).json.assignments
 		local owned = {}
@@ -39,7 +39,7 @@ describe("a cluster of three", function()
 	end)
 
 	-- What the leader answers a follower's client is what it would answer its own: same status, same body.
-	harness.case("answers alike on leader and follower", {}, function(c)
+	harness.case("answers alike on leader and follower", { steady = true }, function(c)
 		local leader, follower = c:leader(), c:follower()
 		leader:post("/v1/topics", { name = "there", partitions = 4 }, 201)
 		local cases = {
@@ -70,7 +70,7 @@ describe("a cluster of three", function()
 	end)
 
 	-- Concurrent creates of one name through all nodes: one 201, the others 409, and one record.
-	harness.case("creates a name once however many ask", {}, function(c)
+	harness.case("creates a name once however many ask", { steady = true }, function(c)
 		for round = 1, harness.scaled(20, 200) do
 			local conns, created = {}, 0
 			for i, node in ipairs(c.nodes) do
@@ -89,7 +89,7 @@ describe("a cluster of three", function()
 	end)
 
 	-- Deleting through one node and reading through the others, with the index as the meeting point.
-	harness.case("lets a reader wait for a write by its index", {}, function(c)
+	harness.case("lets a reader wait for a write by its index", { steady = true }, function(c)
 		local leader, follower = c:leader(), c:follower()
 		local far = assert(http.connect(follower.http_port)) -- waits for what does not come
 		assert(far:send(http.format("GET", "/v1/topics?min_index=1000000")))

@@ -12,7 +12,7 @@ local as = harness.as
 
 local ADMIN = "s3cret of the test"
 local NOBODY = { Authorization = false }
-local THREE = { nodes = 3, auth = ADMIN }
+local THREE = { nodes = 3, auth = ADMIN, steady = true }
 local ONE = { nodes = 1, alone = true, auth = ADMIN, real_hashes = true }
 local ONE_STOPPED = { nodes = 1, alone = true, start = false }
 
@@ -150,7 +150,7 @@ describe("a cluster with users", function()
 		end
 	end)
 
-	harness.case("keeps its users over a restart of all nodes", THREE, function(c)
+	harness.case("keeps its users over a restart of all nodes", { nodes = 3, auth = ADMIN }, function(c)
 		make_user(c:leader(), "ann", "pw", "observe")
 		c:settle()
 		for _, node in ipairs(c.nodes) do node:kill() end

@@ -4,7 +4,7 @@
 local harness = require "cluster.harness"
 
 local ADMIN = "s3cret of the test"
-local SECURE = { nodes = 3, auth = ADMIN, start = false }
+local SECURE = { nodes = 3, steady = true, auth = ADMIN, start = false }
 local OPEN = { nodes = 1, alone = true }
 local PASSWORD = "correct horse battery staple"
 

@@ -7,7 +7,7 @@ local http = harness.http
 local ALONE = require "cluster.contracts.alone_rows"
 local ROWS = require "cluster.contracts.topics_rows"
 
-local THREE = { nodes = 3 }
+local THREE = { nodes = 3, steady = true }
 
 local client_of = contract.client_of
 

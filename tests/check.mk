@@ -58,7 +58,7 @@ starting_with = $(foreach p,$1,$(filter $p,$2)) $(filter-out $1,$2)
 
 # For programs that spend part of their time waiting, and for those that spend most of it so.
 BUSY_JOBS = $(shell expr $(JOBS) + 1)
-WAITING_JOBS = $(shell expr $(JOBS) + 2)
+WAITING_JOBS = $(shell expr $(JOBS) + 4)
 
 responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 
@@ -103,13 +103,16 @@ endef
 BACKGROUND_UNITS := $(filter-out $(addprefix %/test_fsm_,changes load reader), \
 	$(filter $(addprefix $(B)/release/unit/test_,wal_disk fsm_% raft_% model_%),$(CHECK_UNITS)))
 
+# The unit tests are compiled with the CPU time that the clusters leave, so that the clusters need not wait for them.
 define plan_check
+jobs 1
+exit 3600 build/units nice $(MAKE) -k -j$(JOBS) B=$(B) check-units
+$(call check_unit_lines,$(BACKGROUND_UNITS))
 jobs 1
 counts 300 limp/short $(limp_short)
 exit 900 go/plain $(MAKE) B=$(B) go-test-plain
 $(tools_line)
 $(call spec_line,900,short,--exclude-tags=extended)
-$(call check_unit_lines,$(BACKGROUND_UNITS))
 more $(JOBS)
 $(call cluster_lines,400,short,$(BUSY_SPECS),--exclude-tags=extended)
 more $(WAITING_JOBS)
@@ -181,7 +184,7 @@ $(responses_line)
 endef
 
 PLANS := test check check-extended check-both faults
-.PHONY: $(PLANS) $(PLANS:%=%-build) $(PLANS:%=%-run)
+.PHONY: check-units $(PLANS) $(PLANS:%=%-build) $(PLANS:%=%-run)
 test: deps-test ## Run the quick tests: unit tests, policy specs and one cluster smoke test
 	@$(MAKE) test-run
 check: deps-check ## Test every feature on the normal build: unit tests, policy specs and clusters
@@ -207,11 +210,12 @@ check-both:
 test-run check-run: override OLD_TREE :=
 
 test-build: all $(QUICK_UNITS) $(CLUSTER_HELPERS)
-check-build: test-build $(CHECK_UNITS)
+check-build: all $(CLUSTER_HELPERS)
+check-units: $(CHECK_UNITS)
 check-extended-build: all $(CLUSTER_HELPERS) $(OLD_VEENAD) $(ASAN_UNITS) $(TSAN_UNITS) $(REPLAYS) \
 	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(API_TABLES) $(B)/sim/simulator \
 	$(B)/release/bench/turns $(EXTENDED_UNITS) $(SAMPLED_UNITS)
-check-both-build: check-build check-extended-build
+check-both-build: check-build check-units check-extended-build
 faults-build: check-both-build $(call all_units_of,release) $(EARLIER_TREES:%=%/build/veenad)
 
 $(B)/check/log:

@@ -78,6 +78,12 @@ describe("the table that hooks get", function()
     assert.equal(1, select(2, veena.simulate({ layout = layout }, c)):counts("c").owned)
   end)
 
+  it("lists a server that owns a partition among the brokers, even while that partition is examined", function()
+    local servers = cluster("abc", "abc", { servers = { { id = "a" }, { id = "b" }, { id = "c" } } })
+    local layout = layout_with "forbids = function(plan) assert(#plan.brokers == 3) end"
+    assert.equal(1, #veena.try(rebalance, servers:after{ draining = { "c" } }, { layout = layout }).intents)
+  end)
+
   it("has copies of the engine's lists and options", function()
     local uneven = cluster("abc", "aaaaab")
     local layout = layout_with[[forbids = function() return false end, prepare = function(plan)
@@ -85,8 +91,43 @@ describe("the table that hooks get", function()
       table.remove(plan.eligible)
       plan.by_id.a = nil
       plan.options.cooldown_s = 1 << 40
+      table.insert(plan.intents, "mine")
     end]]
     assert.same(veena.try(rebalance, uneven).intents, veena.try(rebalance, uneven, { layout = layout }).intents)
+  end)
+end)
+
+describe("an edited policy", function()
+  local c = cluster("abc", ("a"):rep(18))
+
+  local function edited(kind, before, line)
+    local file = assert(io.open("policies/" .. kind .. ".lua"))
+    local source = file:read("a")
+    file:close()
+    local at = assert(source:find(before, 1, true))
+    return veena.policy{ source = source:sub(1, at - 1) .. line .. "\n" .. source:sub(at) }
+  end
+
+  for line, moves in pairs{
+    ["assert(#plan.draining == 0 and plan.moving == 0 and plan.budget == nil)"] = 6,
+    ["plan.slots = math.min(plan.slots, 1)"] = 1,
+    ["plan.options.cooldown_s = 1 << 40"] = 0,
+    ["plan.is_over = true"] = 0,
+    ["plan.frozen = plan:count(plan.by_id.a, 't') == 18"] = 0,
+  } do
+    it("can still steer the rebalance: " .. line, function()
+      local layout = layout_with "accepts = function(plan) return not plan.frozen end"
+      local policy = edited("rebalance", "  plan:repair_and_drain()", line)
+      assert.equal(moves, #veena.try(policy, c, { layout = layout }).intents)
+    end)
+  end
+
+  it("can still count replicas in a placement under a layout with hooks", function()
+    local policy = edited("placement", "  local owners, reason =",
+      "assert(plan:count(plan.brokers[1], 't') == 18) table.remove(candidates, 1)")
+    local layout = layout_with "forbids = function(plan, _, m) return plan.new_topic.name == 'u' and m.id == 'c' end"
+    local r = veena.try(policy, c:with{ topics = { { name = "u", partitions = 2 } } }, { topic = "u", layout = layout })
+    assert.same({ "b", "b" }, { r.intents[1].to, r.intents[2].to })
   end)
 end)
 
@@ -138,6 +179,19 @@ describe("the outcome of a pass", function()
     assert.equal("waiting", plain.state)
     assert(plain.passes > 2)
     assert.equal(plain.passes, veena.simulate({ rebalance = wrapper '"ours: " .. reason' }, c).passes)
+  end)
+
+  it("does not carry a simulation into the night if the policy is calm by day", function()
+    local c = cluster("abc", "aaaaac", { now = 12 * 3600 }):after{ dead = { "c" } }
+    local report = veena.simulate({ rebalance = veena.policy("contrib/policies/quiet/rebalance.lua") }, c)
+    assert.same({ "calm", 0 }, { report.state, #report.moves })
+  end)
+
+  it("has words for people under a policy that reports none", function()
+    local own = veena.policy{ source = API
+      .. 'return { plan = function() return {}, "blocked: a has 2 (goal load, blocked by cooldown_s)" end }' }
+    local report = veena.simulate({ rebalance = own }, cluster("a", "a"))
+    assert.equal("as even as cooldown_s allows (a has 2)", report.summary)
   end)
 
   it("is waiting if a policy of one's own says so", function()

@@ -164,22 +164,27 @@ function gaps.list(report, plan)
   return list
 end
 
----Returns the reason with which a minimal plan ends. The policy's own is also about balance that was not requested.
----@param report table with its list `incomplete`
+---Narrows the outcome of a minimal plan to its request. The policy's own is also about balance that was not requested.
+---@param report table with its list `incomplete`; it is changed in place
 ---@param minimal engine.MinimalRequest
----@return string reason
----@return string? summary the same for people, if that differs
 function gaps.explain_minimal(report, minimal)
+  local obstacles = list_obstacles(report, set_of(minimal.goals))
+  report.state = nil
+  report.summary = nil
+  report.obstacles = nil
+  if not obstacles[1] then
+    report.reason = report.incomplete[1] and "the plan is incomplete" or "the request is met"
+    return
+  end
   local reasons = {}
   local summaries = {}
-  for i, obstacle in ipairs(list_obstacles(report, set_of(minimal.goals))) do
+  for i, obstacle in ipairs(obstacles) do
     reasons[i] = obstacle.reason
     summaries[i] = obstacle.summary
   end
-  if reasons[1] then
-    return "blocked: " .. table.concat(reasons, "; "), table.concat(summaries, "; ")
-  end
-  return report.incomplete[1] and "the plan is incomplete" or "the request is met"
+  report.reason = "blocked: " .. table.concat(reasons, "; ")
+  report.summary = table.concat(summaries, "; ")
+  report.obstacles = obstacles
 end
 
 return gaps

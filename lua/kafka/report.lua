@@ -117,6 +117,6 @@ return function(report, plan, run)
   count_changes(report, plan)
   report.incomplete = gaps.list(report, plan)
   if report.converged and request.minimal then
-    report.reason, report.summary = gaps.explain_minimal(report, request.minimal)
+    gaps.explain_minimal(report, request.minimal)
   end
 end

@@ -237,6 +237,9 @@ local function record_outcome(run, turn)
     report.reason = reason
     report.state = own_reasons.read_state(reason) or turn.state
     report.summary = turn.summary
+    if not turn.state then
+      report.summary = own_reasons.summarize(reason)
+    end
     report.obstacles = turn.obstacles
   end
 end

@@ -1,13 +1,34 @@
--- The words with which a user's own rebalance policy can ask a simulation for more passes. The engine reports its state
--- as a code, but a policy that does not use it has only its reason.
+-- Reads the reason of a rebalance policy that reports no outcome: one of a user's own, or one that runs on the engine
+-- of 0.3.0. Today's engine reports its outcome as codes, so nothing else should look at the words of a reason.
 
 local own_reasons = {}
+
+local IS_BALANCE = { load = true, replicas = true, topics = true, leader_load = true, leaders = true }
 
 ---Returns "waiting" or "searching" if the reason starts with that word, and otherwise nil.
 ---@param reason string
 ---@return string?
 function own_reasons.read_state(reason)
   return reason:match("^waiting") or reason:match("^searching")
+end
+
+---Returns the reason in words for people if it is only the balance that is blocked, and only by goals or parameters.
+---@param reason string
+---@return string?
+function own_reasons.summarize(reason)
+  local notes = reason:match("^blocked: (.+)")
+  if not notes then
+    return nil
+  end
+  local limits = {}
+  for note in notes:gmatch("[^; ][^;]*") do
+    local subject, goal, obstacle = note:match("^(.*) %(goal ([^:,]+)[^,]*, blocked by (%S+)%)$")
+    if not IS_BALANCE[goal] then
+      return nil
+    end
+    table.insert(limits, ("as %s allows (%s)"):format(obstacle, subject))
+  end
+  return "as even " .. table.concat(limits, ", and ")
 end
 
 return own_reasons

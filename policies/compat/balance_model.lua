@@ -112,7 +112,7 @@ return {
   objection = adapt(find_objection),
   move = adapt(move),
   transfer = adapt(transfer),
-  note = adapt(function(plan, text, ...) outcome.note(plan, obstacles.of_goal(text), ...) end),
+  note = adapt(function(plan, text, ...) outcome.note(plan, obstacles.of_goal(tostring(text)), ...) end),
 
   -- What else the module has offered in some release
   WORK = budget.ALLOWANCE,

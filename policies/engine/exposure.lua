@@ -61,17 +61,16 @@ local COPIED = {
   eligible = function(plan) return copy_list(plan.eligible) end,
   by_id = function(plan) return copy(plan.by_id) end,
   goals = function(plan) return copy_list(plan.goals) end,
-  brokers = list_brokers,
 }
 
 -- These are read from the engine each time. Apart from `goal`, they are here for the goals of earlier releases.
----@type table<string, fun(plan: engine.Plan): any>
+---@type table<string, fun(plan: engine.Placement): any>
 local LIVE = {
   goal = function(plan) return plan.goal end,
   role = function(plan) return plan.role end,
   seed = function(plan) return plan.seed end,
   weighted = function(plan) return plan.weighted end,
-  intents = function(plan) return plan.intents or {} end,
+  new_topic = function(plan) return plan.new_topic end,
   moving = function(plan) return plan.slots and plan.slots.moving or 0 end,
   slots = function(plan) return plan.slots and require("engine.slots").free(plan) or 0 end,
   [exposure.PLAN_KEY] = function(plan) return plan end,
@@ -101,11 +100,23 @@ local function permits(plan, name, m)
   return not plan.goals[1].forbids(plan, p, m)
 end
 
+---Brings the hooks' list of intents up to date. A goal of 0.3.0 plans changes, and may add to the engine's own list.
+---@type fun(plan: engine.Plan, list: engine.Intent[]): engine.Intent[]
+local function read_intents(plan, list)
+  if not plan.intents then
+    return list
+  elseif plan.has_released_goals then
+    return plan.intents
+  end
+  return table.move(plan.intents, #list + 1, #plan.intents, #list + 1, list)
+end
+
 ---@type fun(plan: engine.Plan): table
 function exposure.new(plan)
   local exposed = {
     cluster = plan.cluster,
     now = plan.now,
+    brokers = plan.is_pushed and list_brokers(plan) or nil,
     topic = function(_, name) return model.topic(plan, name) end,
     partition = function(_, name, number) return model.find(plan, name, number) end,
     count = new_counter(plan, "count", model.count),
@@ -113,9 +124,12 @@ function exposure.new(plan)
     holds = function(_, p, m) return model.holds(p, m) end,
     permits = function(_, name, m) return permits(plan, name, m) end,
   }
+  local intents = {}
   plan.cluster:expose(exposed, function(_, name)
     if LIVE[name] then
-      return LIVE[name](plan)
+      return LIVE[name](plan --[[@as engine.Placement]])
+    elseif name == "intents" then
+      return read_intents(plan, intents)
     elseif COPIED[name] then
       exposed[name] = COPIED[name](plan)
       return exposed[name]

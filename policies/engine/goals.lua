@@ -53,6 +53,7 @@ local goals = {}
 ---@field has_allowed boolean the placement policy has `allowed`
 ---@field refusal? any the last reason that `allowed` gave
 ---@field has_hooks? boolean
+---@field has_released_goals? boolean the policy passes goals of its own, as in 0.3.0
 ---@field is_detailed? boolean a goal needs the model even in a placement
 ---@field limits_disks? string|boolean the name of the goal that enforces max_disk
 ---@field returns_shards? boolean a goal returns shards to their former owners
@@ -163,6 +164,7 @@ local function apply_order(plan, order)
   end
   if has_own then -- Only released policies have such goals.
     order = require("compat.goals").adapt(plan, order)
+    plan.has_released_goals = true
   end
   plan.goals = reorder(plan.goals, order)
   if not plan.limits_disks or plan.limits_disks == "capacity" then

@@ -15,20 +15,7 @@ end
 ---Starts a rebalance whose steps the caller runs, as rebalance.lua does.
 ---@type fun(cluster: table, params: table?): table
 function engine.begin_rebalance(cluster, params)
-  local planner = require "engine.planner"
-  local plan = planner.begin(cluster, params)
-  local steps = require("engine.exposure").new(plan)
-  steps.goals = plan.goals
-  function steps.repair_and_drain() planner.repair_and_drain(plan) end
-  function steps.move_forbidden(_, goal) planner.move_forbidden(plan, goal) end
-  function steps.improve(_, goal)
-    if not plan.positions[goal] then
-      error("expected plan:improve(goal) with one of plan.goals", 2)
-    end
-    planner.improve(plan, goal)
-  end
-  function steps.finish() return planner.finish(plan) end
-  return steps
+  return require("engine.steps").new(require("engine.planner").begin(cluster, params))
 end
 
 ---Runs all steps of a placement. Returns the members of each new partition, and the reason.

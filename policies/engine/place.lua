@@ -591,7 +591,13 @@ local place = {}
 
 ---@type fun(cluster: table, topic: table, params: table?): engine.Placement
 function place.begin(cluster, topic, params)
-  return begin(cluster, topic, params, nil, true)
+  local plan = begin(cluster, topic, params, nil, true)
+  if plan.exposed then -- An edited policy may use what the hooks can.
+    for _, name in ipairs{ "brokers", "topic", "partition", "count", "leads", "holds", "permits" } do
+      plan[name] = plan.exposed[name]
+    end
+  end
+  return plan
 end
 
 ---@type fun(cluster: table, topic: table, partitions: integer[], params: table?, extra: table?): table, string

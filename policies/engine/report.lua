@@ -222,7 +222,8 @@ local function conclude(plan, unexamined, words)
   elseif plan.first_error then
     return "blocked", "blocked: " .. plan.first_error
   elseif record.wait then
-    return "waiting", "waiting: " .. describe_wait(words, record.wait)
+    local holds_up_nothing = plan.extra.calm and not plan.is_early -- Only drains wait in a calm pass, for reports.
+    return holds_up_nothing and "calm" or "waiting", "waiting: " .. describe_wait(words, record.wait)
   elseif plan.extra.calm then
     return "calm", phrase(words, "no $member is draining")
   end

@@ -11,6 +11,8 @@
 -- the target, because any other target would be a worse choice, and cost a second move later.
 --
 -- To add a limit that defers, count in `count_copy`, which sees every copy in flight, and test in `must_defer`.
+-- Let a change that is larger than the limit start while nothing else counts against it, or it would wait for ever.
+-- A repair displaces other moves only for max_moves and the member share; see `displace`.
 --
 -- The core checks max_moves and max_transfers again, and paces the moves of shards, whatever a policy plans.
 

@@ -25,7 +25,7 @@
 ---A row of cluster:fleet, with what the engine adds. Its counters include the changes in flight and those planned.
 ---@class engine.Member: engine.MemberRow, engine.MemberTurns
 ---@field index integer its position in the order of ids
----@field site any its failure domain, or nil if it is its own
+---@field site any its failure domain, by default its tag `rack`; nil if it has none
 ---@field lacks_site? boolean most members have a site, so this one may be in any of them
 ---@field pool string
 ---@field weight number its relative capacity, 1 on average

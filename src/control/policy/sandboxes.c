@@ -15,13 +15,13 @@ static const char *const placement_modules[] = {
 	"engine.place",   "engine.spread", "shipped.layout", "compat.params",      NULL,
 };
 static const char *const rebalance_modules[] = {
-	"engine",          "engine.planner",
-	"engine.exposure", "engine.drains",
-	"engine.counts",   "engine.leaders",
-	"engine.load",     "engine.exchanges",
-	"engine.returns",  "engine.spread",
-	"engine.enforce",  "engine.audit",
-	"shipped.layout",  NULL,
+	"engine",         "engine.planner",
+	"engine.steps",   "engine.drains",
+	"engine.counts",  "engine.leaders",
+	"engine.load",    "engine.exchanges",
+	"engine.returns", "engine.spread",
+	"engine.enforce", "engine.audit",
+	"shipped.layout", NULL,
 };
 
 static const char *const failover_modules[] = { "engine", "engine.goals", "shipped.layout", NULL };

@@ -163,6 +163,7 @@ describe("the outcome of a pass", function()
       assignments = { { topic = "t", partition = 0, owner_id = "a" }, { topic = "t", partition = 1, owner_id = "a" } } }
     local r = veena.try(rebalance, c)
     assert.same({ "1 moves to balance 2 members", "1 moves to balance 2 workers" }, { r.reason, r.summary })
+    assert.same({ "planned", { "replicas" } }, { r.state, r.planned_by })
   end)
 
   it("survives a wrapper that rewords or replaces the reason", function()

@@ -32,6 +32,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field state? string how the engine's pass has ended
 ---@field summary? string
 ---@field obstacles? table[]
+---@field planned_by? string[]
 ---@field reasons? table<string, string> why the liveness policy leaves each suspect alone
 ---@field logs string[]
 ---@field awaits_handover boolean a new replica has caught up, but the one that it replaces still leads

@@ -81,9 +81,14 @@ function Trial:fail(property, text, ...)
   end
 end
 
--- The engine logs which goals planned changes.
+-- Notes the goals that have planned changes. The engine of 0.3.0 names them only in its log.
 ---@param turn veena.Turn
 function Trial:observe(turn)
+  if turn.state then
+    local names = turn.planned_by or {}
+    table.move(names, 1, #names, #self.planners + 1, self.planners)
+    return
+  end
   for _, line in ipairs(turn.logs) do
     self.planners[#self.planners + 1] = legacy.find_planning_goal(line)
   end

@@ -6,6 +6,7 @@ local outcome = {}
 ---@class engine.Outcome
 ---@field obstacles table<string, engine.Obstacle> by goal, the first obstacle that it has met
 ---@field notes engine.Note[] those of them that the report lists
+---@field planned_by string[] the goal of each step that has planned changes
 ---@field wait? engine.Wait the first thing that the pass waits for
 ---@field awaited? engine.Wait the member that a drain waits for
 ---@field settling? engine.Member a member whose reports do not show the recent moves yet
@@ -23,7 +24,14 @@ local outcome = {}
 
 ---@return engine.Outcome
 function outcome.new()
-  return { obstacles = {}, notes = {} }
+  return { obstacles = {}, notes = {}, planned_by = {} }
+end
+
+---Records that the current step has planned this many changes, also in the decision's log.
+---@type fun(plan: engine.Plan, count: integer)
+function outcome.count_changes(plan, count)
+  table.insert(plan.outcome.planned_by, plan.goal.name)
+  plan.cluster:log(("goal %s planned %d changes"):format(plan.goal.name, count))
 end
 
 ---Records why the current goal is not met. Only its first note is kept.

@@ -254,7 +254,7 @@ local function run_step(plan, goal, position, run, is_transfers)
     run(plan)
   end
   if #plan.intents > planned then
-    plan.cluster:log(("goal %s planned %d changes"):format(goal.name, #plan.intents - planned))
+    outcome.count_changes(plan, #plan.intents - planned)
   end
   if plan.slots.moving > moving and must_end_pass(plan, goal) then
     plan.is_over = true

@@ -254,7 +254,8 @@ function report.finish(plan, unexamined)
   elseif notes[1] or words == WORDS.workers then
     summary = select(2, conclude(plan, unexamined, words))
   end
-  plan.cluster:outcome{ state = state, reason = reason, summary = summary, obstacles = list_obstacles(notes, words) }
+  plan.cluster:outcome{ state = state, reason = reason, summary = summary, obstacles = list_obstacles(notes, words),
+    planned_by = plan.outcome.planned_by }
   return reason
 end
 

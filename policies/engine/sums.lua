@@ -60,8 +60,8 @@ function sums.check_name(plan, parameter, metric)
   if fleet.is_of_workers(plan) then -- Each group of workers has a plan of its own, and others may report the number.
     subject = ("shard of the group of the worker %s"):format(plan.members[1].id)
   end
-  veena.warn(("%s: no %s reports a number named '%s'; `veena stats TOPIC` shows the names"):format(parameter, subject,
-    metric))
+  local message = "%s: no %s reports a number named '%s'; `veena stats TOPIC` shows the names"
+  veena.warn(message:format(parameter, subject, metric), { code = "unknown_metric" })
   if has_load and plan.goal then
     outcome.note(plan, obstacles.UNKNOWN_METRIC, "no partition reports '%s'", metric)
   end

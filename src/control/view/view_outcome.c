@@ -7,10 +7,10 @@
 #include "control/view/view_internal.h"
 
 #define OUTCOME_KEY "veena.outcome"
-#define OBSTACLES_MAX 64
+#define GOALS_MAX 64
 #define TEXT_MAX 512 /* bytes */
 
-/* outcome{ state =, reason =, summary =, obstacles = } */
+/* outcome{ state =, reason =, summary =, obstacles =, planned_by = } */
 static LUA_JUMPS int view_outcome(lua_State *L)
 {
 	(void)cluster_view_check(L);
@@ -61,10 +61,10 @@ static LUA_JUMPS struct str read_summary(lua_State *L, int reason_at, struct are
 static LUA_JUMPS void read_obstacles(lua_State *L, struct arena *a, struct view_outcome *out)
 {
 	const int top = lua_gettop(L);
-	if (lua_getfield(L, top, "obstacles") == LUA_TTABLE) {
-		struct view_goal_obstacle *list = arena_alloc(a, OBSTACLES_MAX * sizeof(*list));
+	if (lua_getfield(L, top, "obstacles") == LUA_TTABLE && lua_rawlen(L, -1) > 0) {
+		struct view_goal_obstacle *list = arena_alloc(a, GOALS_MAX * sizeof(*list));
 		size_t count = 0;
-		while (count < OBSTACLES_MAX && lua_rawgeti(L, top + 1, (lua_Integer)count + 1) == LUA_TTABLE) {
+		while (count < GOALS_MAX && lua_rawgeti(L, top + 1, (lua_Integer)count + 1) == LUA_TTABLE) {
 			list[count].goal = read_text(L, "goal", a);
 			list[count].code = read_text(L, "code", a);
 			list[count].name = read_text(L, "name", a);
@@ -79,6 +79,20 @@ static LUA_JUMPS void read_obstacles(lua_State *L, struct arena *a, struct view_
 	lua_settop(L, top);
 }
 
+static LUA_JUMPS struct str_list read_planners(lua_State *L, struct arena *a)
+{
+	size_t count = lua_getfield(L, -1, "planned_by") == LUA_TTABLE ? lua_rawlen(L, -1) : 0;
+	if (count > GOALS_MAX)
+		count = GOALS_MAX;
+	struct str *names = arena_alloc(a, (count + 1) * sizeof(*names));
+	for (size_t i = 0; i < count; i++) {
+		lua_rawgeti(L, -1, (lua_Integer)i + 1);
+		names[i] = pop_text(L, a);
+	}
+	lua_pop(L, 1);
+	return (struct str_list){ names, count };
+}
+
 struct view_outcome view_read_outcome(lua_State *L, int reason_at, struct arena *a)
 {
 	struct view_outcome out = { .state = STR_LIT(""), .summary = STR_LIT("") };
@@ -88,6 +102,7 @@ struct view_outcome view_read_outcome(lua_State *L, int reason_at, struct arena 
 		out.state = read_text(L, "state", a);
 		out.summary = read_summary(L, reason_at, a);
 		read_obstacles(L, a, &out);
+		out.planned_by = read_planners(L, a);
 	}
 	lua_pop(L, 1);
 	return out;
@@ -102,8 +117,26 @@ struct view_outcome view_copy_outcome(const struct view_outcome *outcome, struct
 		    (struct view_goal_obstacle){ arena_str(a, o->goal), arena_str(a, o->code), arena_str(a, o->name),
 			                         arena_str(a, o->reason), arena_str(a, o->summary) };
 	}
-	return (struct view_outcome){ arena_str(a, outcome->state), arena_str(a, outcome->summary), list,
-		                      outcome->obstacle_count };
+	struct str *names = arena_alloc(a, (outcome->planned_by.count + 1) * sizeof(*names));
+	for (size_t i = 0; i < outcome->planned_by.count; i++)
+		names[i] = arena_str(a, outcome->planned_by.items[i]);
+	return (struct view_outcome){
+		.state = arena_str(a, outcome->state),
+		.summary = arena_str(a, outcome->summary),
+		.obstacles = list,
+		.obstacle_count = outcome->obstacle_count,
+		.planned_by = { names, outcome->planned_by.count },
+	};
+}
+
+static LUA_JUMPS void set_planners(lua_State *L, struct str_list names)
+{
+	lua_createtable(L, (int)names.count, 0);
+	for (size_t i = 0; i < names.count; i++) {
+		lua_push_str(L, names.items[i]);
+		lua_rawseti(L, -2, (lua_Integer)i + 1);
+	}
+	lua_setfield(L, -2, "planned_by");
 }
 
 void view_set_outcome_fields(lua_State *L, const struct view_outcome *outcome)
@@ -112,6 +145,8 @@ void view_set_outcome_fields(lua_State *L, const struct view_outcome *outcome)
 		lua_set_str(L, "state", outcome->state);
 	if (outcome->summary.len > 0)
 		lua_set_str(L, "summary", outcome->summary);
+	if (outcome->planned_by.count > 0)
+		set_planners(L, outcome->planned_by);
 	if (outcome->obstacle_count == 0)
 		return;
 	lua_createtable(L, (int)outcome->obstacle_count, 0);

@@ -7,6 +7,7 @@
 #define CONTROL_VIEW_VIEW_OUTCOME_H
 
 #include "base/arena.h"
+#include "codec/field.h"
 #include "control/sandbox/sandbox.h"
 
 /* Why a goal is not met. */
@@ -24,12 +25,13 @@ struct view_outcome {
 	struct str summary; /* the policy's reason in words for people; empty if those are the same */
 	const struct view_goal_obstacle *obstacles;
 	size_t obstacle_count;
+	struct str_list planned_by; /* the goals that have planned changes */
 };
 
 /* Reads what the run has reported last. `reason_at` is the stack index of the policy's own reason. */
 LUA_JUMPS struct view_outcome view_read_outcome(lua_State *L, int reason_at, struct arena *a);
 struct view_outcome view_copy_outcome(const struct view_outcome *outcome, struct arena *a);
-/* Sets `state`, `summary` and `obstacles` of the table on top of the stack, as far as there are any. */
+/* Sets `state`, `summary`, `obstacles` and `planned_by` of the table on top of the stack, as far as there are any. */
 LUA_JUMPS void view_set_outcome_fields(lua_State *L, const struct view_outcome *outcome);
 
 #endif /* CONTROL_VIEW_VIEW_OUTCOME_H */

@@ -222,6 +222,7 @@ describe("policies", function()
 		local all = node:get("/v1/why/topics/orders", 200).json.partitions
 		assert.same({ 3, 0, 1, 2 }, { #all, all[1].partition, all[2].partition, all[3].partition })
 		local d = settled("/v1/decisions/" .. w.decision_id)
+		assert.equal(d.kind, w.decision_kind)
 		assert.equal("placement", d.kind)
 		assert.same({ "b1", "applied" }, { d.intents[1].to, d.intents[1].outcome })
 		assert.equal("b1", d.saw.cluster.members[1].id)

@@ -18,7 +18,7 @@ local layout_files = { holders = holders.of }
 ---@field worker_groups? table[] descriptions for veena.cluster; only a running cluster has them
 ---@field state? table for veena.cluster
 ---@field policies table<string, table> by kind, with `params`
----@field write? fun(cluster: table|userdata, changed: table<string, userdata>): string `changed` has policies by kind
+---@field write? fun(cluster: any, changed: table<string, userdata>, topic_labels: table?): string `changed` is by kind
 ---@field kafka? veena.KafkaFleet in place of `state` and `write`, which depend on the request
 
 local function fail(name, text, ...)
@@ -88,9 +88,13 @@ end
 ---@param others veena.DumpEntry[]
 ---@return fun(cluster: table, changed: table<string, userdata>): string
 function layout_files.dump_writer(others)
-  return function(cluster, changed)
+  return function(cluster, changed, topic_labels)
     local entries = {}
     for _, e in ipairs(others) do
+      local topic = e.kind == "topic" and topic_labels and topic_labels[e.name] and cluster:topic(e.name)
+      if topic then
+        e.labels = unless_empty(topic.labels)
+      end
       entries[#entries + 1] = not (e.kind == "policy" and changed[e.name]) and e or nil
     end
     for kind, policy in pairs(changed) do

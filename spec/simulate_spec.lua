@@ -74,3 +74,23 @@ describe("veena.simulate", function()
     assert.error_matches(function() veena.simulate({}, cluster(), { kill = {} }) end, "kill")
   end)
 end)
+
+describe("a scenario's labels", function()
+  local c = veena.cluster{ members = { { id = "a", labels = { rack = "r1", old = "yes" } }, "b" },
+    topics = { { name = "t", labels = { tier = "fast" } } } }
+
+  it("are set and removed in the copy, before members are selected for events", function()
+    local report, final = veena.simulate({}, c, { labels = { ["rack=r1"] = { rack = "r2", old = false } },
+      topic_labels = { t = { tier = false, keep = "yes" } }, drain = "rack=r2" })
+    assert.same({ { rack = "r2" }, { keep = "yes" } }, { final:member("a").labels, final:topic("t").labels })
+    assert.same({ { "a" }, "yes" }, { report.drained, c:member("a").labels.old })
+  end)
+
+  it("are refused if they are malformed or name nothing", function()
+    for expected, scenario in pairs{ ["`labels` must have"] = { labels = { rack = "r2" } },
+      ["`topic_labels` must have"] = { topic_labels = { t = { n = 1 } } },
+      ["no member matches"] = { labels = { z = {} } }, ["no topic 'z'"] = { topic_labels = { z = {} } } } do
+      assert.error_matches(function() veena.simulate({}, c, scenario) end, expected)
+    end
+  end)
+end)

@@ -58,6 +58,32 @@ local function read_pairs(words, option)
   return values
 end
 
+---Each word is NAME:KEY=VALUE[,KEY=VALUE...]. A key without a value removes that label, as in `veena members label`.
+---@param words? string[]
+---@param option string
+---@return table<string, veena.LabelChange>?
+local function read_labels(words, option)
+  if not words then
+    return nil
+  end
+  local changes = {}
+  for _, word in ipairs(words) do
+    local name, list = word:match("^([^:]+):(.+)$")
+    if not name then
+      usage("invalid --%s '%s'; expected NAME:KEY=VALUE", option, word)
+    end
+    changes[name] = changes[name] or {}
+    for item in (list .. ","):gmatch("([^,]*),") do
+      local key, equals, value = item:match("^([^=]+)(=?)(.*)$")
+      if not key then
+        usage("invalid --%s '%s'; a label has no key", option, word)
+      end
+      changes[name][key] = equals ~= "" and value
+    end
+  end
+  return changes
+end
+
 ---@param kind string
 local function check_kind(kind)
   if not KINDS[kind] then
@@ -300,13 +326,15 @@ local function simulate(c, call)
   local candidates, single_files = read_candidates(call.args)
   local texts, tags = read_overrides(o.set), read_pairs(o.tag, "tag")
   local brokers = read_brokers(o)
+  local labels = read_labels(o.label, "label")
+  local topic_labels = read_labels(o["topic-label"], "topic-label")
   local fleet = o.from and layout_files.read(o.from, o.members, o.sizes) or download(c, o.out)
   for kind, text in pairs(single_files) do
     folder.inherit_modules(text, fleet.policies[kind])
   end
   local scenario = { add = o.add, tags = tags, drain = o.drain, fail = o.fail, wait_s = o.wait, passes = o.passes,
     brokers = brokers, mute = o.mute, run_s = o["for"], slow = o.slow, crash = o.crash, stop = o.stop,
-    restart = o.restart, down_s = o.downtime }
+    restart = o.restart, down_s = o.downtime, labels = labels, topic_labels = topic_labels }
   if fleet.kafka then
     return plan_for_kafka(call, fleet, scenario, candidates, texts)
   end
@@ -325,7 +353,7 @@ local function simulate(c, call)
     for kind, policy in pairs(policies) do
       changed[kind] = (candidates[kind] or texts[kind]) and policy
     end
-    files.write(o.out, fleet.write(final, changed))
+    files.write(o.out, fleet.write(final, changed, topic_labels))
   elseif o.out then
     io.stderr:write(("%s was not written, because the simulation did not converge\n"):format(o.out))
   end
@@ -356,6 +384,8 @@ return {
     { name = "restart", kind = "list", help = "Shut members down cleanly and start them again; repeatable" },
     { name = "downtime", kind = "integer", help = "Seconds for which --restart keeps them down; default 10" },
     { name = "set", kind = "list", help = "Override a parameter or setting, as [KIND.]NAME=VALUE" },
+    { name = "label", kind = "list", help = "Change members' labels, as ID:K=V or TAG=VALUE:K=V; K alone removes one" },
+    { name = "topic-label", kind = "list", help = "Change a topic's labels, as TOPIC:K=V; K alone removes one" },
     { name = "wait", kind = "integer", help = "Let this many seconds pass before rebalancing" },
     { name = "realistic", kind = "flag", help = "Let copies take time, keep departed data, and report periodically" },
     { name = "brokers", kind = "list", help = "Tune --realistic, as NAME=VALUE, such as noise=0.1 or growth=0.01" },

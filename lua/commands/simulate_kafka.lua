@@ -135,7 +135,8 @@ function kafka.begin(fleet, o, scenario, candidates, overrides)
   warn_about_unknown_state(plan)
   warn_about_topics(plan)
   return plan, { add = scenario.add, tags = scenario.tags, drain = plan.request.drained, wait_s = scenario.wait_s,
-    passes = scenario.passes, brokers = scenario.brokers, mute = scenario.mute, run_s = scenario.run_s }
+    passes = scenario.passes, brokers = scenario.brokers, mute = scenario.mute, run_s = scenario.run_s,
+    labels = scenario.labels, topic_labels = scenario.topic_labels }
 end
 
 -- ---- after the simulation ----

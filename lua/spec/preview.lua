@@ -2,6 +2,7 @@
 -- both the cluster's size and the time are limited. `veena simulate` runs on the client and has neither limit.
 
 local controller = require "veena.spec.controller"
+local labels = require "veena.spec.labels"
 local veena = require "veena.spec"
 local workers = require "veena.spec.workers"
 
@@ -9,6 +10,7 @@ local PARTITIONS_MAX = 10000
 local REBALANCE_MS = 1000 -- no pass starts after this
 local ADD_MAX = 100
 local LISTED_MAX = 100 -- moves and offline partitions in the report
+local LABEL_FIELDS = { labels = true, topic_labels = true }
 local MEMBER_LISTS = { drain = true, fail = true, stop = true, restart = true }
 
 ---@return boolean
@@ -31,8 +33,11 @@ local function validate(scenario)
       if math.type(value) ~= "integer" or value < 0 or value > ADD_MAX then
         error(("simulate.add: must be 0 to %d"):format(ADD_MAX), 0)
       end
+    elseif LABEL_FIELDS[name] then
+      labels.validate(name, value)
     elseif not MEMBER_LISTS[name] then
-      error(("simulate: unknown field '%s'; expected add, drain, fail, stop or restart"):format(name), 0)
+      error(("simulate: unknown field '%s'; expected add, drain, fail, stop, restart, labels or topic_labels")
+        :format(name), 0)
     elseif not is_string_list(value) then
       error(("simulate.%s: expected a list of member ids or TAG=VALUE"):format(name), 0)
     end

@@ -1,6 +1,7 @@
 -- veena.simulate(policies, cluster, scenario): apply a scenario to a copy of the cluster, and run the policies until
 -- nothing changes. Returns the report that docs/reference/simulation.md describes, and the final cluster.
 
+local labels = require "veena.spec.labels"
 local leader = require "veena.spec.leader"
 local selectors = require "veena.spec.selectors"
 local veena = require "veena.spec"
@@ -8,6 +9,8 @@ local veena = require "veena.spec"
 ---@class veena.Scenario
 ---@field add? integer number of new members
 ---@field tags? table<string, string> tags of the new members
+---@field labels? table<string, veena.LabelChange> changes of members' labels, by id or TAG=VALUE
+---@field topic_labels? table<string, veena.LabelChange> the same by topic
 ---@field drain? string[] member ids, or TAG=VALUE
 ---@field fail? string[] member ids, or TAG=VALUE
 ---@field slow? string[] members that hold up writes
@@ -25,7 +28,7 @@ local veena = require "veena.spec"
 
 local FIELDS = { add = true, tags = true, drain = true, fail = true, wait_s = true, passes = true, progress = true,
   deadline_ms = true, brokers = true, mute = true, run_s = true, slow = true, crash = true, stop = true,
-  restart = true, down_s = true }
+  restart = true, down_s = true, labels = true, topic_labels = true }
 local DOWN_S = 10
 
 ---Each new member is an empty twin of a member in the site that has the fewest.
@@ -111,6 +114,8 @@ local function validate(scenario)
       error(("a scenario has no field '%s'"):format(name), 3)
     end
   end
+  labels.validate("labels", scenario.labels)
+  labels.validate("topic_labels", scenario.topic_labels)
   if (scenario.mute or scenario.run_s) and not scenario.brokers then
     error("`mute` and `run_s` need realistic brokers; add `brokers = {}` to the scenario", 3)
   elseif scenario.down_s and not scenario.restart then
@@ -192,6 +197,7 @@ end
 return function(policies, c, scenario)
   scenario = scenario or {}
   validate(scenario)
+  c = labels.apply(c, scenario)
   local selected, run = select_members(c, scenario), leader.start(policies, c, scenario.progress)
   local report = run.report
   local site_tag = c.placement_overrides.site_tag or veena.shared_params(run.policies.placement).site_tag or "rack"

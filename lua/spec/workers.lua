@@ -1,6 +1,7 @@
 -- Previews for workers. The policies run once for the brokers, and once for each group of stateless topics that have
 -- the same workers. A preview must therefore run them on each of those clusters too.
 
+local labels = require "veena.spec.labels"
 local selectors = require "veena.spec.selectors"
 local veena = require "veena.spec"
 local warning_records = require "veena.spec.warnings"
@@ -111,13 +112,54 @@ local function share_selectors(list, brokers, groups, scenarios, field)
   return left
 end
 
+---@param c table cluster
+---@param name string
+---@return boolean
+local function has_topic(c, name)
+  local first = c:topics(name)() -- c:topic also finds the topics of other fleets.
+  return first ~= nil and first.name == name
+end
+
+---Returns the brokers and the groups, each with those of the scenario's labels that concern it.
+---@return table brokers, table[] groups
+local function share_labels(brokers, groups, scenario)
+  local clusters = { brokers, table.unpack(groups) }
+  local shares = {}
+  for i = 1, #clusters do
+    shares[i] = { labels = {}, topic_labels = {} }
+  end
+  for _, field in ipairs{ "labels", "topic_labels" } do
+    labels.validate(field, scenario[field])
+    for name, change in pairs(scenario[field] or {}) do
+      local is_used = false
+      for i, c in ipairs(clusters) do
+        if field == "labels" and selectors.match(c, name)[1] or field == "topic_labels" and has_topic(c, name) then
+          shares[i][field][name] = change
+          is_used = true
+        end
+      end
+      if not is_used and field == "labels" then
+        selectors.reject(name, clusters)
+      elseif not is_used then
+        error(("the cluster has no topic '%s', or no worker runs it"):format(name), 0)
+      end
+    end
+    scenario[field] = nil
+  end
+  for i, c in ipairs(clusters) do
+    clusters[i] = labels.apply(c, shares[i])
+  end
+  return table.remove(clusters, 1), clusters
+end
+
 ---Like veena.simulate, but the report also has `workers`: one report for each group, with its `topics`.
 ---@param policies table<string, userdata> by kind
 ---@param brokers table
 ---@param groups table[] test clusters
----@param scenario veena.Scenario loses the selectors that match only workers
+---@param scenario veena.Scenario loses its labels, and the selectors that match only workers
 ---@return table report, table cluster
 function workers.simulate(policies, brokers, groups, scenario)
+  brokers, groups = share_labels(brokers, groups, scenario)
   local scenarios = {}
   for i = 1, #groups do
     scenarios[i] = { drain = {}, fail = {}, stop = {}, restart = {}, down_s = scenario.down_s,

@@ -22,7 +22,12 @@ uint32_t broker_features_parse(const struct str_list *names)
 
 void broker_features_write(struct json_writer *w, uint32_t features)
 {
-	json_key(w, "features");
+	broker_features_write_as(w, "features", features);
+}
+
+void broker_features_write_as(struct json_writer *w, const char *field, uint32_t features)
+{
+	json_key(w, field);
 	json_begin_array(w);
 	for (size_t bit = 0; bit < ARRAY_LEN(feature_names); bit++)
 		if (features & (1u << bit))

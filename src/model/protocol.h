@@ -26,6 +26,7 @@ enum broker_feature {
 uint32_t broker_features_parse(const struct str_list *names);
 /* Write the "features" field of an open JSON object. */
 void broker_features_write(struct json_writer *w, uint32_t features);
+void broker_features_write_as(struct json_writer *w, const char *field, uint32_t features);
 
 /* The intervals that follow from the cluster's settings. */
 struct member_timing {

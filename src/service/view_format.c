@@ -6,6 +6,7 @@
 #include "codec/json.h"
 #include "fsm/formats.h"
 #include "model/topic_options.h"
+#include "model/view_fields.h"
 
 #define CLUSTER_FIELDS "index now leader term leader_for_s settings servers pending members topics assignments"
 
@@ -43,19 +44,13 @@ static const struct shape {
 	{ "set_aside", NULL, NULL },
 };
 
-/* The names that later formats have added, by the key of their object or list. The commands from 0.3.0 on accept all
- * others. */
+/* The names that later formats have added to the settings and the evidence, by the key of their object. The records
+ * have theirs in model/view_fields.h. The commands from 0.3.0 on accept all other names. */
 static const struct {
 	enum svc_view_level last_without;
 	const char *key, *names;
 } added[] = {
 	{ SVC_VIEW_FORMAT_3, "settings", "site_tag subsite_tags pool_tag weight_tag max_disk" },
-	{ SVC_VIEW_FORMAT_3, "assignments", "raised" },
-	{ SVC_VIEW_FORMAT_4, "members", "evidence last_resort" },
-	{ SVC_VIEW_FORMAT_5, "view", "format" },
-	{ SVC_VIEW_FORMAT_5, "cluster", "format" },
-	{ SVC_VIEW_FORMAT_5, "members", "awaits_verdict" },
-	{ SVC_VIEW_FORMAT_5, "assignments", "former_owner_id" },
 	{ SVC_VIEW_FORMAT_5, "evidence", "stopped needed last_rule" },
 	{ SVC_VIEW_FORMAT_5, "slow", "spell_age_s shared came_from" },
 	{ SVC_VIEW_FORMAT_5, "delay", "rule waived" },
@@ -104,6 +99,23 @@ static bool is_later_topic_option(enum svc_view_level level, struct str name)
 	return level >= SVC_VIEW_FORMAT_3 && option < TOPIC_OPTION_COUNT && topic_options[option].since > level;
 }
 
+static bool is_later_field(enum svc_view_level level, const char *key, struct str name)
+{
+	static const char *const keys[VIEW_RECORD_COUNT] = {
+		[VIEW_CLUSTER] = "view cluster",   [VIEW_MEMBER] = "members",   [VIEW_TOPIC] = "topics",
+		[VIEW_ASSIGNMENT] = "assignments", [VIEW_REPLICA] = "replicas",
+	};
+
+	for (enum view_record record = 0; level >= SVC_VIEW_FORMAT_3 && record < VIEW_RECORD_COUNT; record++) {
+		const struct view_field *field =
+		    str_in_words(str_of(key), keys[record]) ? view_field_find(record, name) : NULL;
+
+		if (field)
+			return field->since > level;
+	}
+	return false;
+}
+
 /* Call this after reading the first event of the field's value. */
 static bool is_kept(const struct filter *f, const struct shape *s, struct str key)
 {
@@ -112,6 +124,8 @@ static bool is_kept(const struct filter *f, const struct shape *s, struct str ke
 		    str_in_words(key, added[i].names))
 			return false;
 	}
+	if (is_later_field(f->level, s->key, key))
+		return false;
 	if (strcmp(s->key, "topics") == 0 && is_later_topic_option(f->level, key))
 		return false;
 	if (f->level >= SVC_VIEW_FORMAT_3 || !s->format_1 || str_in_words(key, s->format_1))

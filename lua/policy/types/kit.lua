@@ -199,6 +199,8 @@ local KIT = [[
 ---@class spec.Scenario
 ---@field add? integer
 ---@field tags? table<string, string>
+---@field labels? table<string, table<string, string|false>> by id or TAG=VALUE; false removes a label
+---@field topic_labels? table<string, table<string, string|false>> by topic
 ---@field drain? spec.Selectors
 ---@field fail? spec.Selectors
 ---@field slow? spec.Selectors

@@ -13,8 +13,8 @@
 #include "fsm/partitions/assignments.h"
 #include "service/service.h"
 
-#define VIEW_MAX (1u << 20)          /* bytes of what one saw */
-#define ASSIGNMENT_BYTES 40          /* the least that an assignment takes in it */
+#define VIEW_MAX (2u << 20)          /* bytes of what one saw */
+#define ASSIGNMENT_BYTES 60          /* the least that an assignment takes in it */
 #define REPLICA_BYTES 24             /* and a replica, without its member's id */
 #define VIEWS_AT_ONCE 16             /* views written down in a row */
 #define VIEWS_PER_S 10               /* and from then on, at most */

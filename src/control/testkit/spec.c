@@ -52,6 +52,7 @@ void spec_drop_entries(struct spec_cluster *c)
 		slab_unref(spec_entry_at(c, i));
 	c->entry_count = 0;
 	buf_fini(&c->entries);
+	buf_fini(&c->sources);
 	buf_fini(&c->tracked);
 	arena_fini(&c->step);
 	entry_builder_fini(&c->builder);
@@ -207,13 +208,24 @@ const struct fsm_result *spec_offer_entries(lua_State *L, struct spec_cluster *c
 	return results;
 }
 
+/* Returns the words that name the item of a description from which the entry comes, or an empty string. */
+static const char *find_source(struct spec_cluster *c, size_t entry)
+{
+	const struct spec_source *all = (const void *)c->sources.data;
+	for (size_t i = c->sources.len / sizeof(*all); i-- > 0;) {
+		if (all[i].first_entry <= entry)
+			return arena_printf(&c->arena, ", in %s[%lld]", all[i].list, (long long)all[i].position);
+	}
+	return "";
+}
+
 void spec_apply_entries(lua_State *L, struct spec_cluster *c)
 {
 	const struct fsm_result *results = spec_offer_entries(L, c);
 	for (size_t i = 0; i < c->entry_count; i++) {
 		if (results[i].refusal)
-			luaL_error(L, "record %d of the cluster was refused: %s", (int)i + 1,
-			           fsm_refusal_word(results[i].refusal));
+			luaL_error(L, "record %d of the cluster was refused: %s%s", (int)i + 1,
+			           fsm_refusal_word(results[i].refusal), find_source(c, i));
 	}
 }
 
@@ -284,10 +296,6 @@ static LUA_JUMPS void add_migration(lua_State *L, struct spec_cluster *c)
 
 static LUA_JUMPS int spec_cluster_new(lua_State *L)
 {
-	static const char *const fields[] = { "now",         "index",    "leader",  "leader_for_s",
-		                              "term",        "servers",  "members", "topics",
-		                              "assignments", "settings", "pending", "ignore_unknown",
-		                              "format",      NULL };
 	if (lua_isnoneornil(L, 1)) {
 		lua_settop(L, 0);
 		lua_newtable(L);
@@ -297,7 +305,8 @@ static LUA_JUMPS int spec_cluster_new(lua_State *L)
 	struct spec_cluster *c = spec_push_cluster(L); /* 2: freed by the collector, whatever is raised from here on */
 	lua_getfield(L, 1, "ignore_unknown");
 	c->ignore_unknown = lua_toboolean(L, -1);
-	spec_check_record(L, c, 1, "a cluster", fields);
+	spec_check_names(L, c, 1, VIEW_CLUSTER);
+	spec_check_types(L, 1, VIEW_CLUSTER);
 	lua_getfield(L, 1, "now");
 	c->view.now_s = luaL_optnumber(L, -1, NOW_DEFAULT);
 	c->view.steady_ms = (uint64_t)(c->view.now_s * 1000);
@@ -324,12 +333,15 @@ static LUA_JUMPS int spec_cluster_new(lua_State *L)
 	spec_complete_registrations(L, c);
 	if (c->is_of_workers)
 		spec_read_shards(L, c);
+	else
+		spec_complete_assignments(L, c);
 	buf_fini(&c->topics);
 	spec_read_evidence(L, c);
 	spec_run_timeouts(L, c, false);
 	/* The index seeds a policy's random numbers, so it must be as described. */
 	c->ahead += (int64_t)(c->view.index - described_index);
 	c->view.index = described_index;
+	c->view.described_index = fsm_applied_index(c->fsm);
 	spec_push_view(L, c, 2);
 	return 1;
 }

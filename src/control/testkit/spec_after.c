@@ -145,12 +145,22 @@ static bool is_kept_out(const struct spec_cluster *c, struct str topic, const st
 	return in_sync >= partition_set_aside_floor(topic_min_in_sync(&extra), stated, leader ? leader->features : 0);
 }
 
+/* A shorter pause is normal between two reports of a replica that catches up. */
+static bool is_stalled(const struct cluster_view *v, const struct view_partition *p, const struct fsm_replica *r)
+{
+	if (!v->has_stated_stalls)
+		return false;
+	const struct fsm_partition at = { .at = { .topic = p->topic, .partition = p->partition },
+		                          .set.epoch = p->set.epoch };
+	return view_stated_stall_ms(v, &at, r) >= (uint64_t)v->settings[FSM_SETTING_REPLICA_STALL_S] * 1000;
+}
+
 static LUA_JUMPS bool can_catch_up(lua_State *L, const struct step *step, const struct view_partition *p,
                                    const struct fsm_replica *r)
 {
 	return !r->in_sync && is_working(L, step, r->id) &&
 	       !(r->coming && is_unfinished(L, p->topic, p->partition, r->id)) &&
-	       !is_kept_out(step->from, p->topic, &p->set, r->id);
+	       !is_kept_out(step->from, p->topic, &p->set, r->id) && !is_stalled(&step->from->view, p, r);
 }
 
 /* A replica goes as soon as the one that replaces it is in sync. Until then it catches up like any other. */
@@ -265,10 +275,10 @@ static LUA_JUMPS void time_moves(lua_State *L, const struct step *s, double seco
 	if (fsm_list_moves(c->view.txn, NULL, FSM_MOVES_MAX, &c->step, &moves) != 0)
 		luaL_error(L, "the state could not be read");
 	for (const struct fsm_move *m = moves.items; m < moves.items + moves.count; m++) {
-		const bool is_stalled = is_listed(L, "stalled", m->target);
+		const bool is_held = is_listed(L, "stalled", m->target);
 		if (!s->is_tick)
-			spec_step_move(c, m, is_stalled && move_can_progress(&c->view, m), seconds);
-		else if (seconds > 0 && !is_stalled && !m->caught_up && is_working(L, s, m->source) &&
+			spec_step_move(c, m, is_held && move_can_progress(&c->view, m), seconds);
+		else if (seconds > 0 && !is_held && !m->caught_up && is_working(L, s, m->source) &&
 		         is_working(L, s, m->target))
 			spec_note_progress(c, m);
 	}
@@ -357,8 +367,15 @@ static LUA_JUMPS struct step take_step(lua_State *L, bool is_tick)
 	}
 	for (size_t i = 0; complete && i < members->count; i++)
 		spec_renew_report(c, members->rows[i].id);
-	for (size_t i = 0; i < members->count; i++)
-		step_member(L, c, s.from, members->rows[i].id);
+	for (size_t i = 0; i < members->count; i++) {
+		const struct str id = members->rows[i].id;
+		step_member(L, c, s.from, id);
+		if (seconds > 0 && members->rows[i].alive && !is_listed(L, "silent", id))
+			spec_settle_ledger(c, id, seconds);
+		if (c->view.has_stated_stalls && is_listed(L, "alive", id))
+			spec_state_integer(L, c, fsm_member_key(FSM_REPORT_STATED, id), "recovered",
+			                   (int64_t)c->view.steady_ms);
+	}
 	step_leader(L, c);
 	step_servers(L, c);
 	step_slow_members(L, c, &s.from->view, seconds);

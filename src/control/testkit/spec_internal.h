@@ -13,12 +13,20 @@
 #include "fsm/partitions/move_list.h"
 #include "fsm/reader.h"
 #include "model/entry.h"
+#include "model/view_fields.h"
 
 #define SPEC_SERVERS_MAX 16
 #define SPEC_COPY_MAX (512ull << 20) /* bytes of a node's state that is copied to be changed */
 
 struct spec_topic {
 	struct str name, id;
+};
+
+/* An item of a description, and the first of its entries. */
+struct spec_source {
+	const char *list;
+	int64_t position;
+	size_t first_entry;
 };
 
 /* Everything behind one `c`. Freed by the userdata's __gc, which the view object keeps alive as its user value. */
@@ -34,6 +42,7 @@ struct spec_cluster {
 	struct entry_builder builder;
 	struct buf entries; /* of struct slab * */
 	size_t entry_count;
+	struct buf sources; /* of struct spec_source: the items that the entries come from */
 	struct buf topics;  /* of struct spec_topic, while it is described */
 	struct buf tracked; /* the partitions that the current step may change */
 	struct arena step;  /* their strings */
@@ -43,6 +52,7 @@ struct spec_cluster {
 	const struct cluster_view *origin; /* during c:with: the cluster that is changed */
 	bool ignore_unknown;               /* skip unknown fields and settings: a server wrote the description */
 	bool follows;                      /* from another: records may be there already */
+	bool lacks_load;                   /* Its description says that no partition has ever had a report. */
 	bool has_members;                  /* Its description has had one so far. */
 	bool is_of_workers;                /* Its members are workers, and its topics stateless. */
 	bool is_borrowed;                  /* fsm and view are a node's own: the cluster of now */
@@ -78,12 +88,29 @@ LUA_JUMPS void spec_push_view(lua_State *L, struct spec_cluster *c, int box); /*
 /* Pushes a cluster over a node's own state. Nothing is copied until a step changes it. */
 LUA_JUMPS void spec_push_borrowed(lua_State *L, struct fsm *fsm, const struct cluster_view *view);
 
+/* ---- spec_fields.c ---- */
+
+/* These raise an error that names the field. */
+LUA_JUMPS void spec_check_type(lua_State *L, int table, const char *title, const char *name, enum view_field_type type);
+LUA_JUMPS void spec_check_types(lua_State *L, int table, enum view_record record);
+LUA_JUMPS void spec_check_names(lua_State *L, const struct spec_cluster *c, int table, enum view_record record);
+/* Validates the fields of the table on top that are not stored, and moves them into a new table above it. */
+LUA_JUMPS void spec_split_fields(lua_State *L, enum view_record record);
+/* Keep values for view_get_stated. A NULL text deletes one. */
+LUA_JUMPS void spec_read_stated(lua_State *L, struct spec_cluster *c, int table, enum view_record record,
+                                struct fsm_report_key subject);
+LUA_JUMPS void spec_state_value(lua_State *L, struct spec_cluster *c, struct fsm_report_key subject, const char *name,
+                                const char *text);
+LUA_JUMPS void spec_state_integer(lua_State *L, struct spec_cluster *c, struct fsm_report_key subject, const char *name,
+                                  int64_t value);
+
 /* ---- spec_records.c ---- */
 
 /* The table at 1 as commands, and what the view has beside the state. */
 LUA_JUMPS void spec_read_description(lua_State *L, struct spec_cluster *c);
 
-/* The rest of a cluster of workers, once the view is open. */
+/* The rest of a cluster of brokers, or of workers, once the view is open. */
+LUA_JUMPS void spec_complete_assignments(lua_State *L, struct spec_cluster *c);
 LUA_JUMPS void spec_read_shards(lua_State *L, struct spec_cluster *c);
 LUA_JUMPS void spec_stop_described(lua_State *L, struct spec_cluster *c, int table); /* the `stopping` workers */
 
@@ -97,9 +124,11 @@ LUA_JUMPS struct str_list spec_check_ids(lua_State *L, struct spec_cluster *c); 
 /* The `replicas` of the assignment at `index`. A description must have only known fields, and is in sync by default. */
 LUA_JUMPS void spec_read_replicas(lua_State *L, struct spec_cluster *c, int index, bool is_description,
                                   struct fsm_replicas *out);
+/* The `labels` of the table on top, in which veena.null removes one. */
+LUA_JUMPS struct str_map spec_read_label_change(lua_State *L, struct spec_cluster *c);
 LUA_JUMPS void spec_copy_table(lua_State *L); /* pushes a shallow copy of the table on top */
 /* Gives a described assignment both names of its leader, `leader` and `owner_id`. If it has both, `owner_id` counts. */
-LUA_JUMPS void spec_match_leader(lua_State *L, int assignment);
+LUA_JUMPS void spec_match_leader(lua_State *L, int assignment, bool is_description);
 
 /* ---- spec_load.c ---- */
 
@@ -116,6 +145,8 @@ LUA_JUMPS void spec_update_load(lua_State *L, struct spec_cluster *c);
 /* Stores the item of c:report that is on top of the stack. */
 LUA_JUMPS void spec_read_report(lua_State *L, struct spec_cluster *c);
 LUA_JUMPS int spec_set_load(lua_State *L); /* controller.set_load(cluster, { topic=, partition=, stats= }) */
+/* An ideal member sends its reports of the last `seconds`. They settle its ledger. */
+void spec_settle_ledger(struct spec_cluster *c, struct str member, double seconds);
 void spec_renew_report(struct spec_cluster *c, struct str member); /* as a broker does after a move */
 
 /* ---- spec_evidence.c ---- */
@@ -219,7 +250,8 @@ struct spec_partition {
 };
 
 LUA_JUMPS void spec_add_methods(lua_State *L);
-LUA_JUMPS int spec_copy(lua_State *L); /* returns an unchanged copy of the cluster at 1 */
+LUA_JUMPS int spec_label(lua_State *L); /* controller.label(cluster, { { member= or topic=, labels= } }), in place */
+LUA_JUMPS int spec_copy(lua_State *L);  /* returns an unchanged copy of the cluster at 1 */
 /* Returns the cluster that gets the step's commands. It has a view of its own only after spec_commit_step. */
 LUA_JUMPS struct spec_cluster *spec_begin_step(lua_State *L, struct spec_cluster **from);
 LUA_JUMPS void spec_commit_step(lua_State *L, struct spec_cluster *c, struct spec_cluster *from);
@@ -238,9 +270,16 @@ LUA_JUMPS int spec_tick(lua_State *L);  /* the same between two turns of the con
 
 /* ---- spec_sessions.c: the brokers' sessions ---- */
 
-/* The first two add commands to a description, and the third completes them once the view is open. */
-LUA_JUMPS void spec_register_described(lua_State *L, struct spec_cluster *c, const struct member *m, uint32_t features);
-LUA_JUMPS void spec_register_stopped(lua_State *L, struct spec_cluster *c, const struct member *m, uint32_t features);
+struct spec_session {
+	uint32_t features;
+	bool has_lease;
+	bool is_beside; /* The member is a server, with a broker beside it. */
+	bool is_stopped;
+};
+uint32_t spec_plain_features(void); /* of a member that is described without any */
+/* The first adds commands to a description, and the second completes them once the view is open. */
+LUA_JUMPS void spec_register_described(lua_State *L, struct spec_cluster *c, const struct member *m,
+                                       struct spec_session session);
 LUA_JUMPS void spec_complete_registrations(lua_State *L, struct spec_cluster *c);
 LUA_JUMPS int spec_register_members(lua_State *L); /* gives sessions to the plain members of the cluster at 1 */
 /* Adds the verdict `dead` on a member of `from`. */

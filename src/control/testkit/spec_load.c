@@ -3,6 +3,7 @@
  * Brokers are ideal until the first c:report: the reports' clock stands still, as if they kept reporting, and their
  * used space follows each move at once. */
 #include <lauxlib.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,7 +14,11 @@
 #include "control/view/view_faults.h"
 #include "control/view/view_replicas.h"
 #include "control/view/view_returns.h"
+#include "control/view/view_show.h"
 #include "fsm/reports/load.h"
+
+#define AMOUNT_MAX 1e19
+#define IDEAL_REPORT_S 30
 
 static void put(struct spec_cluster *c, struct fsm_report_key key, const void *value, size_t len)
 {
@@ -32,13 +37,14 @@ static LUA_JUMPS int64_t read_count(lua_State *L, int table, const char *name, i
 	return n;
 }
 
-/* Returns false if the record has no `stats`. */
-static LUA_JUMPS bool parse_stats(lua_State *L, struct spec_cluster *c, int record, struct fsm_stats *out)
+/* Returns false if the record has no such field. */
+static LUA_JUMPS bool parse_numbers(lua_State *L, struct spec_cluster *c, int record, const char *name,
+                                    struct fsm_stats *out)
 {
-	if (lua_getfield(L, record, "stats") == LUA_TNIL)
+	if (lua_getfield(L, record, name) == LUA_TNIL)
 		return false;
 	if (!lua_istable(L, -1))
-		luaL_error(L, "stats must be a table of named numbers");
+		luaL_error(L, "%s must be a table of named numbers", name);
 	const int64_t age_s = read_count(L, -1, "age_s", 0);
 	spec_copy_table(L);
 	lua_pushnil(L);
@@ -47,8 +53,9 @@ static LUA_JUMPS bool parse_stats(lua_State *L, struct spec_cluster *c, int reco
 	lua_write_json(L, lua_gettop(L), &(struct json_writer){ .out = &c->json });
 	const char *fault = fsm_stats_parse((struct str){ (const char *)c->json.data, c->json.len }, out);
 	if (fault)
-		luaL_error(L, "stats %s", fault);
+		luaL_error(L, "%s %s", name, fault);
 	out->age_ms = age_s > FSM_STATS_TTL_MS / 1000 ? FSM_STATS_TTL_MS + 1 : age_s * 1000;
+	lua_pop(L, 2);
 	return true;
 }
 
@@ -63,11 +70,118 @@ static LUA_JUMPS struct fsm_stat *find_or_add_stat(lua_State *L, struct fsm_stat
 	return &stats->items[stats->count++];
 }
 
+/* A number that has only an average was also reported as that. */
 static LUA_JUMPS void read_stats(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
 {
-	struct fsm_stats stats;
-	if (parse_stats(L, c, record, &stats))
+	struct fsm_stats stats, means;
+	const bool has_stats = parse_numbers(L, c, record, "stats", &stats);
+	const bool has_means = parse_numbers(L, c, record, "smoothed", &means);
+	if (!has_stats) {
+		stats.count = 0;
+		stats.age_ms = 0;
+	}
+	for (size_t i = 0; has_means && i < means.count; i++)
+		fsm_load_set_mean(find_or_add_stat(L, &stats, &means.items[i]), means.items[i].value);
+	if (has_stats || has_means)
 		fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
+}
+
+static LUA_JUMPS double read_amount(lua_State *L, int table, const char *name)
+{
+	const int type = lua_getfield(L, table, name);
+	const double amount = lua_tonumber(L, -1);
+	if ((type != LUA_TNIL && type != LUA_TNUMBER) || !(amount >= 0 && amount <= AMOUNT_MAX))
+		luaL_error(L, "`%s` must be a number from 0 to 1e19", name);
+	lua_pop(L, 1);
+	return amount;
+}
+
+static LUA_JUMPS void read_noise(lua_State *L, struct spec_cluster *c, int ledger, struct str id)
+{
+	const struct fsm_report_key key = fsm_member_key(FSM_REPORT_MEMBER_STATS, id);
+	struct fsm_stats stats, noise;
+	if (!parse_numbers(L, c, ledger, "noise", &noise) ||
+	    !fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms))
+		return;
+	for (const struct fsm_stat *s = noise.items; s < noise.items + noise.count; s++) {
+		struct fsm_stat *reported = fsm_stats_find(&stats, (struct str){ s->name, s->name_len });
+		if (reported)
+			reported->noise = (float)s->value;
+	}
+	fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
+}
+
+static LUA_JUMPS void read_ledger(lua_State *L, struct spec_cluster *c, int record, struct str id)
+{
+	const char *names[VIEW_LEDGER_NUMBERS + 2] = { [VIEW_LEDGER_NUMBERS] = "noise" };
+	struct fsm_disk disk;
+	if (lua_getfield(L, record, "ledger") == LUA_TNIL)
+		return;
+	const int ledger = lua_gettop(L);
+	for (size_t i = 0; i < VIEW_LEDGER_NUMBERS; i++) {
+		names[i] = view_ledger_numbers[i].name;
+		const double amount = read_amount(L, ledger, names[i]);
+		memcpy((char *)&disk + view_ledger_numbers[i].offset, &amount, sizeof(amount));
+	}
+	spec_check_record(L, c, ledger, "a ledger", names);
+	if (disk.reports > floor(disk.reports))
+		luaL_error(L, "`reports` of a ledger must be an integer");
+	fsm_load_set_disk(c->view.reports, id, &disk, (int64_t)c->view.now_s);
+	read_noise(L, c, ledger, id);
+}
+
+static LUA_JUMPS void read_stalled_from(lua_State *L, struct spec_cluster *c, int record, struct str id)
+{
+	struct fsm_move_stalls stalls = { .has_others = false };
+	if (lua_getfield(L, record, "stalled_from") == LUA_TNIL)
+		return;
+	snprintf(stalls.peer, sizeof(stalls.peer), "%s", lua_tostring(L, -1));
+	put(c, fsm_member_key(FSM_REPORT_STALLED_TO, id), &stalls, sizeof(stalls));
+}
+
+/* The leader has this size from a report that has expired, or else from the partition's last move. */
+static LUA_JUMPS void read_last_bytes(lua_State *L, struct spec_cluster *c, int record, const struct view_partition *p)
+{
+	const struct fsm_report_key key = view_partition_key(FSM_REPORT_PARTITION_STATS, p);
+	const struct fsm_report_key move_key = view_partition_key(FSM_REPORT_MOVE, p);
+	struct fsm_move_progress move = { .move_id = UINT64_MAX };
+	struct fsm_stats stats;
+	if (lua_getfield(L, record, "last_bytes") == LUA_TNIL)
+		return;
+	const double bytes = read_amount(L, record, "last_bytes");
+	if (!c->lacks_load && !fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms)) {
+		stats = (struct fsm_stats){ .age_ms = FSM_STATS_TTL_MS + 1, .count = 1 };
+		stats.items[0] = (struct fsm_stat){ bytes, bytes, .name_len = strlen("bytes"), .name = "bytes" };
+		fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
+		return;
+	}
+	(void)fsm_reports_get(c->view.reports, move_key, &move, c->view.reports_ms);
+	if (move.total_bytes == 0)
+		move.total_bytes = (uint64_t)bytes;
+	put(c, move_key, &move, sizeof(move));
+}
+
+static LUA_JUMPS void read_old_logs(lua_State *L, struct spec_cluster *c, int record, const struct view_partition *p)
+{
+	if (lua_getfield(L, record, "old_logs") == LUA_TNIL)
+		return;
+	const struct str_list ids = spec_check_ids(L, c);
+	c->view.has_stated_losses = true;
+	spec_state_integer(L, c, view_replica_key(p->topic, p->partition, STR_LIT("")), "old_logs", 1);
+	for (size_t i = 0; i < ids.count; i++)
+		spec_state_integer(L, c, view_replica_key(p->topic, p->partition, ids.items[i]), "old_logs", 1);
+}
+
+/* The replica is on top of the stack. */
+static LUA_JUMPS void read_stall(lua_State *L, struct spec_cluster *c, struct fsm_report_key key)
+{
+	const int64_t stalled_s = read_count(L, -1, "stalled_s", 0);
+	if (lua_getfield(L, -1, "stalled_s") != LUA_TNIL) {
+		const int64_t stalled_ms = stalled_s > INT32_MAX ? (int64_t)INT32_MAX * 1000 : stalled_s * 1000;
+		c->view.has_stated_stalls = true;
+		spec_state_integer(L, c, key, "stalled_s", (int64_t)c->view.steady_ms - stalled_ms - 1);
+	}
+	lua_pop(L, 1);
 }
 
 static LUA_JUMPS void read_fault(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
@@ -89,14 +203,21 @@ static LUA_JUMPS void read_fault(lua_State *L, struct spec_cluster *c, int recor
 	lua_settop(L, top);
 }
 
-static LUA_JUMPS void read_replica_faults(lua_State *L, struct spec_cluster *c, int record,
-                                          const struct view_partition *p)
+static LUA_JUMPS void read_replica_facts(lua_State *L, struct spec_cluster *c, int record,
+                                         const struct view_partition *p)
 {
 	const int top = lua_gettop(L);
 	const bool listed = lua_getfield(L, record, "replicas") == LUA_TTABLE;
-	for (lua_Integer i = 1; listed && lua_rawgeti(L, top + 1, i) == LUA_TTABLE; i++) {
-		lua_getfield(L, top + 2, "id");
-		read_fault(L, c, top + 2, view_fault_key(str_of(luaL_optstring(L, -1, "")), p->topic, p->partition));
+	for (lua_Integer i = 1; listed && lua_rawgeti(L, top + 1, i) != LUA_TNIL; i++) {
+		if (lua_istable(L, top + 2)) {
+			lua_getfield(L, top + 2, "id");
+			const struct str id = str_of(luaL_optstring(L, -1, ""));
+			const struct fsm_report_key key = view_replica_key(p->topic, p->partition, id);
+			read_fault(L, c, top + 2, view_fault_key(id, p->topic, p->partition));
+			spec_read_stated(L, c, top + 2, VIEW_REPLICA, key);
+			lua_pushvalue(L, top + 2);
+			read_stall(L, c, key);
+		}
 		lua_settop(L, top + 1);
 	}
 	read_fault(L, c, record, view_fault_key(p->owner.owner, p->topic, p->partition));
@@ -119,22 +240,27 @@ void spec_read_member_load(lua_State *L, struct spec_cluster *c, int record, con
 	const struct fsm_report_key fault = view_fault_key(m->id, STR_LIT(""), 0);
 	put(c, fault, "", 0); /* A member that is described again has recovered, unless it says otherwise. */
 	read_fault(L, c, record, fault);
+	luaL_checkstack(L, LUA_MINSTACK, NULL);
 	read_stats(L, c, record, fsm_member_key(FSM_REPORT_MEMBER_STATS, m->id));
+	read_ledger(L, c, record, m->id);
+	read_stalled_from(L, c, record, m->id);
 }
 
 static LUA_JUMPS void read_progress(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
 {
 	static const char *const fields[] = { "phase", "copied_bytes", "total_bytes", "at", NULL };
-	static const char *const phases[] = { "copying", "frozen", NULL };
 	if (lua_getfield(L, record, "progress") == LUA_TNIL)
 		return;
 	const int table = lua_gettop(L);
-	luaL_checktype(L, table, LUA_TTABLE);
+	spec_check_type(L, record, "a partition", "progress", VIEW_TYPE_TABLE);
 	spec_check_record(L, c, table, "progress", fields);
+	spec_check_type(L, table, "progress", "phase", VIEW_TYPE_TEXT);
 	lua_getfield(L, table, "phase");
+	const struct str phase = str_of(luaL_optstring(L, -1, "copying"));
+	if (!c->ignore_unknown && !str_in_words(phase, "copying frozen"))
+		luaL_error(L, "invalid option '%s' for `phase`; expected copying or frozen", phase.p);
 	const struct fsm_move_progress progress = {
-		.frozen = c->ignore_unknown ? strcmp(luaL_optstring(L, table + 1, ""), "frozen") == 0
-		                            : luaL_checkoption(L, table + 1, "copying", phases) == 1,
+		.frozen = str_is(phase, "frozen"),
 		.copied_bytes = (uint64_t)read_count(L, table, "copied_bytes", 0),
 		.total_bytes = (uint64_t)read_count(L, table, "total_bytes", 0),
 		.at_ms = (uint64_t)read_count(L, table, "at", (int64_t)c->view.now_s) * 1000,
@@ -156,6 +282,7 @@ static LUA_JUMPS void read_former_owner(lua_State *L, struct spec_cluster *c, in
 void spec_read_partition_load(lua_State *L, struct spec_cluster *c, int record, const struct view_partition *p)
 {
 	struct fsm_history h = { .at = read_count(L, record, "moved_at", 0) };
+	luaL_checkstack(L, LUA_MINSTACK, NULL);
 	bool replacing = false; /* Building such a set looks like a move to the state machine. */
 	if (lua_getfield(L, record, "preferred") != LUA_TNIL) {
 		const char *id = luaL_checkstring(L, -1);
@@ -173,10 +300,18 @@ void spec_read_partition_load(lua_State *L, struct spec_cluster *c, int record, 
 		fsm_history_note_raise(&h, &p->set, 1);
 	if (h.at || h.preferred[0] || h.had || replacing)
 		put(c, view_partition_key(FSM_REPORT_PARTITION_HISTORY, p), &h, sizeof(h));
-	read_replica_faults(L, c, record, p);
+	read_replica_facts(L, c, record, p);
 	read_former_owner(L, c, record, view_partition_key(FSM_REPORT_FORMER_OWNER, p));
 	read_stats(L, c, record, view_partition_key(FSM_REPORT_PARTITION_STATS, p));
 	read_progress(L, c, record, view_partition_key(FSM_REPORT_MOVE, p));
+	read_last_bytes(L, c, record, p);
+	read_old_logs(L, c, record, p);
+	spec_read_stated(L, c, record, VIEW_ASSIGNMENT, view_partition_key(FSM_REPORT_STATED, p));
+	const int64_t epoch = read_count(L, record, "leader_epoch", 1);
+	if (epoch > INT64_MAX / 2)
+		luaL_error(L, "`leader_epoch` is too large");
+	if (epoch != 1)
+		spec_state_integer(L, c, view_partition_key(FSM_REPORT_STATED, p), "leader_epoch", epoch);
 }
 
 /* ---- c:report ---- */
@@ -186,7 +321,7 @@ static LUA_JUMPS enum fsm_load_outcome store_report(lua_State *L, struct spec_cl
                                                     struct fsm_report_key key)
 {
 	struct fsm_stats stats;
-	if (!parse_stats(L, c, record, &stats))
+	if (!parse_numbers(L, c, record, "stats", &stats))
 		return FSM_LOAD_DROPPED;
 	return fsm_load_report(c->view.reports, key, &stats, c->view.reports_ms, (int64_t)c->view.now_s);
 }
@@ -248,7 +383,7 @@ int spec_set_load(lua_State *L)
 	struct fsm_stats changes, stats;
 	const struct view_partition p = find_reported_partition(L, c, item);
 	const struct fsm_report_key key = view_partition_key(FSM_REPORT_PARTITION_STATS, &p);
-	if (!parse_stats(L, c, item, &changes))
+	if (!parse_numbers(L, c, item, "stats", &changes))
 		return 0;
 	if (!fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms))
 		stats.count = 0;
@@ -359,6 +494,28 @@ void spec_renew_report(struct spec_cluster *c, struct str member)
 		return;
 	stats.age_ms = 0;
 	fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
+}
+
+/* A cluster that was described without a ledger needs none, because its reports are always true. */
+void spec_settle_ledger(struct spec_cluster *c, struct str member, double seconds)
+{
+	const struct cluster_view *v = &c->view;
+	const struct fsm_report_key key = fsm_member_key(FSM_REPORT_MEMBER_STATS, member);
+	const double reports = floor(v->now_s / IDEAL_REPORT_S) - floor((v->now_s - seconds) / IDEAL_REPORT_S);
+	const struct fsm_disk old = fsm_load_disk(v->reports, member, (int64_t)(v->now_s - seconds));
+	struct fsm_stats stats;
+	if (c->has_reporters || reports <= 0 || old.reports + old.arrived + old.freeing <= 0 ||
+	    !fsm_stats_get(v->reports, key, &stats, v->reports_ms))
+		return;
+	struct fsm_disk disk = { .capacity = old.capacity, .reports = old.reports + reports };
+	struct fsm_stat *used = fsm_stats_find(&stats, STR_LIT("bytes"));
+	if (used) {
+		disk.bytes = fmax(0, used->value + old.arrived - old.freeing);
+		used->value = disk.bytes;
+		used->mean = disk.bytes;
+	}
+	fsm_stats_put(v->reports, key, &stats, v->reports_ms);
+	fsm_load_set_disk(v->reports, member, &disk, (int64_t)v->now_s);
 }
 
 static int compare_tracked(const void *a, const void *b)

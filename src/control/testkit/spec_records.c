@@ -8,8 +8,11 @@
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
 #include "control/view/view_replicas.h"
+#include "control/view/view_show.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/facts.h"
 #include "fsm/partitions/placements.h"
+#include "fsm/workers/workers.h"
 #include "model/commands.h"
 #include "model/records.h"
 #include "model/rules.h"
@@ -26,6 +29,14 @@ static LUA_JUMPS void split_fields(lua_State *L, const char *const *names)
 		lua_pushnil(L);
 		lua_setfield(L, from, *names);
 	}
+}
+
+static LUA_JUMPS void check_item(lua_State *L, const struct spec_cluster *c, const char *list, const char *expected)
+{
+	if (!lua_istable(L, -1))
+		luaL_error(L, "each item of `%s` must be %s, not a %s", list, expected, luaL_typename(L, -1));
+	if (lua_rawlen(L, -1) > 0 && !c->ignore_unknown)
+		luaL_error(L, "each item of `%s` must have named fields, not be a list", list);
 }
 
 /* Pushes a copy of the table at `index` with only the fields of record type `t`. */
@@ -101,6 +112,17 @@ static LUA_JUMPS struct str_map field_map(lua_State *L, struct spec_cluster *c, 
 	return x.labels;
 }
 
+struct str_map spec_read_label_change(lua_State *L, struct spec_cluster *c)
+{
+	struct cmd_member_labels change;
+	lua_createtable(L, 0, 1);
+	lua_getfield(L, -2, "labels");
+	lua_setfield(L, -2, "labels");
+	read_record(L, c, lua_gettop(L), &cmd_member_labels_type, &change);
+	lua_pop(L, 1);
+	return change.labels;
+}
+
 /* For how long the leader itself has heard nothing of it. */
 static LUA_JUMPS void add_silence(lua_State *L, struct spec_cluster *c, int index, struct str id)
 {
@@ -124,25 +146,61 @@ static LUA_JUMPS bool is_described_as_stopped(lua_State *L, int at)
 	return is_stopped || field_flag(L, at, "awaits_verdict", false);
 }
 
-/* A broker that declares `features` registers, and so holds a lease, unless it has stopped since. Returns false for a
- * plain member. */
+/* Returns false if the list is not given. */
+static LUA_JUMPS bool read_features(lua_State *L, struct spec_cluster *c, int at, const char *name, uint32_t *out)
+{
+	const bool is_given = lua_getfield(L, at, name) != LUA_TNIL;
+	if (is_given) {
+		const struct str_list names = spec_check_ids(L, c);
+		*out = broker_features_parse(&names);
+	}
+	lua_pop(L, 1);
+	return is_given;
+}
+
+/* A broker that declares `features` registers, and so holds a lease, unless it has stopped since. One with
+ * `last_features` has lost its lease. Returns false for a plain member. */
 static LUA_JUMPS bool register_broker(lua_State *L, struct spec_cluster *c, int at, struct member *m)
 {
-	const bool has_features = lua_getfield(L, at, "features") != LUA_TNIL;
-	uint32_t features = 0;
-	if (has_features) {
-		luaL_checktype(L, -1, LUA_TTABLE);
-		const struct str_list names = spec_check_ids(L, c);
-		features = broker_features_parse(&names);
-	}
-	if (is_described_as_stopped(L, at)) {
-		spec_register_stopped(L, c, m, features);
+	struct spec_session s = { .is_beside = field_flag(L, at, "beside", false),
+		                  .is_stopped = is_described_as_stopped(L, at) };
+	const bool reports_load = field_flag(L, at, "reports_load", false);
+	const bool has_features = read_features(L, c, at, "features", &s.features);
+	const bool had_features = !has_features && read_features(L, c, at, "last_features", &s.features);
+	const bool is_declared = has_features || had_features;
+	if (!is_declared && !s.is_stopped && !reports_load)
+		return false;
+	if (!is_declared || (s.is_stopped && !s.features))
+		s.features = spec_plain_features();
+	if (reports_load)
+		s.features |= BROKER_LOAD;
+	s.has_lease = !had_features && !s.is_stopped;
+	spec_register_described(L, c, m, s);
+	if (s.is_stopped && !s.is_beside)
 		m->status = STR_LIT(MEMBER_DEAD);
-		return true;
-	}
-	if (has_features)
-		spec_register_described(L, c, m, features);
-	return has_features;
+	return true;
+}
+
+/* Returns true if the worker offers to take shards, whatever `placeable` says. */
+static LUA_JUMPS bool read_avoidance(lua_State *L, struct spec_cluster *c, int at, struct str id)
+{
+	const struct str avoided = field_text(L, c, at, "avoided", "");
+	if (avoided.len == 0)
+		return false;
+	if (!c->ignore_unknown && (!c->is_of_workers || !str_in_words(avoided, "failing suspect late delayed")))
+		luaL_error(L, "`avoided` is a field of workers, and must be failing, suspect, late or delayed");
+	spec_state_integer(L, c, fsm_member_key(FSM_REPORT_STATED, id), avoided.p,
+	                   (int64_t)c->view.steady_ms + FSM_SHARD_FAULT_MS);
+	return true;
+}
+
+/* The state machine times a grant from now, so the described times are only shown. */
+static LUA_JUMPS void state_time(lua_State *L, struct spec_cluster *c, struct str id, const char *name, int64_t time_s)
+{
+	if (time_s)
+		spec_state_integer(L, c, fsm_member_key(FSM_REPORT_STATED, id), name, time_s);
+	else
+		spec_state_value(L, c, fsm_member_key(FSM_REPORT_STATED, id), name, NULL);
 }
 
 /* The field `maintenance` is true, false, or the record that policies see. */
@@ -152,13 +210,17 @@ static LUA_JUMPS void add_maintenance(lua_State *L, struct spec_cluster *c, int 
 		{ &id, 1 }, STR_LIT(""), STR_LIT(""), MAINTENANCE_DEFAULT_S, .ignore = UINT32_MAX
 	};
 	const int type = lua_getfield(L, at, "maintenance");
+	struct maintenance given = { 0 };
 	if (type == LUA_TTABLE) {
-		struct maintenance given;
 		read_record(L, c, lua_gettop(L), &maintenance_type, &given);
 		const int64_t left_s = given.until - (int64_t)c->view.now_s;
 		start.reason = given.reason;
 		start.author = given.author;
 		start.for_s = left_s > 0 && left_s <= MAINTENANCE_MAX_S ? (uint32_t)left_s : start.for_s;
+	}
+	if (type != LUA_TNIL) {
+		state_time(L, c, id, "since", given.since);
+		state_time(L, c, id, "until", given.until);
 	}
 	if (type != LUA_TNIL)
 		spec_add_command(L, c, CMD_MAINTENANCE_END, &(struct cmd_maintenance_end){ .members = start.members });
@@ -169,21 +231,15 @@ static LUA_JUMPS void add_maintenance(lua_State *L, struct spec_cluster *c, int 
 /* A member may be given as its id alone. */
 static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 {
-	static const char *const beyond[] = { "kind",        "placeable",      "tags",         "labels",
-		                              "silent_s",    "stats",          "status_since", "status_changes",
-		                              "features",    "fault",          "fault_reason", "cordoned",
-		                              "maintenance", "evidence",       "last_resort",  "withheld",
-		                              "alive",       "eligible",       "demoted",      "site",
-		                              "pool",        "awaits_verdict", "stopping",     NULL };
 	if (lua_type(L, -1) == LUA_TSTRING) {
 		lua_newtable(L);
 		lua_pushvalue(L, -2);
 		lua_setfield(L, -2, "id");
 	} else {
-		luaL_checktype(L, -1, LUA_TTABLE);
+		check_item(L, c, "members", "an id or a table");
 		spec_copy_table(L);
 	}
-	split_fields(L, beyond);
+	spec_split_fields(L, VIEW_MEMBER);
 	const int extra_at = lua_gettop(L);
 	struct member m;
 	read_record(L, c, extra_at - 1, &member_type, &m);
@@ -193,13 +249,14 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 		m.status = STR_LIT(MEMBER_ALIVE);
 	if (c->ignore_unknown && !str_is(m.status, MEMBER_ALIVE))
 		m.status = STR_LIT(MEMBER_DEAD); /* An unknown status is not healthy. */
-	if (m.addr.len == 0)
+	const bool is_worker = spec_is_worker(L, c, field_text(L, c, extra_at, "kind", ""));
+	if (m.addr.len == 0 && !(is_worker && m.last_heartbeat)) /* A real worker may have none. */
 		m.addr = STR_LIT("127.0.0.1:7942");
 	if (m.last_heartbeat == 0 && str_is(m.status, MEMBER_ALIVE))
 		m.last_heartbeat = (int64_t)c->view.now_s;
 	const bool draining = m.draining;
 	m.draining = false;
-	const bool is_worker = spec_is_worker(L, c, field_text(L, c, extra_at, "kind", ""));
+	const bool is_avoided = read_avoidance(L, c, extra_at, m.id);
 	const bool registers = !is_worker && !c->follows && register_broker(L, c, extra_at, &m);
 	if (is_worker)
 		spec_register_worker(L, c, &m);
@@ -211,10 +268,12 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 	const struct member_extra x = {
 		.id = m.id,
 		.kind = kind,
-		.placeable =
-		    field_flag(L, extra_at, "placeable", true) || field_flag(L, extra_at, "last_resort", false),
+		.placeable = is_avoided || field_flag(L, extra_at, "placeable", true) ||
+		             field_flag(L, extra_at, "last_resort", false),
 		.tags = field_map(L, c, extra_at, "tags"),
 	};
+	if (!is_worker && !str_in_words(kind, MEMBER_KIND_SERVER " " MEMBER_KIND_BROKER))
+		luaL_error(L, "`kind` of a member must be broker, server or worker");
 	if (c->follows || registers || !x.placeable || !str_is(x.kind, MEMBER_KIND_SERVER) || x.tags.count)
 		spec_add_command(L, c, CMD_MEMBER_EXTRA, &x);
 	const struct cmd_member_labels labels = { m.id, field_map(L, c, extra_at, "labels") };
@@ -228,8 +287,10 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 	if (lua_getfield(L, extra_at, "evidence") == LUA_TTABLE) { /* spec_read_evidence reads the rest of it. */
 		if (c->follows)
 			luaL_error(L, "with: a member's evidence changes only through `after` and `apply`");
+		spec_check_type(L, -1, "the evidence", "silent_s", VIEW_TYPE_NUMBER);
 		add_silence(L, c, lua_gettop(L), m.id);
 	}
+	spec_read_stated(L, c, extra_at, VIEW_MEMBER, fsm_member_key(FSM_REPORT_STATED, m.id));
 	spec_read_member_load(L, c, extra_at, &m);
 }
 
@@ -269,7 +330,7 @@ static LUA_JUMPS bool replace_topic(lua_State *L, struct spec_cluster *c, const 
 	    fsm_get_topic_extra(c->origin->txn, t->name, &c->arena, &old) != 0)
 		luaL_error(L, "the state could not be read");
 	if (t->partitions && t->partitions < record.partitions)
-		luaL_error(L, "the topic '%s' cannot lose partitions", t->name.p);
+		luaL_error(L, "the topic '%s' cannot lose partitions", arena_str(&c->arena, t->name).p);
 	struct str_pair *removed = arena_zalloc(&c->arena, (old.labels.count + 1) * sizeof(*removed));
 	for (size_t i = 0; i < old.labels.count; i++)
 		removed[i].key = old.labels.items[i].key;
@@ -322,10 +383,13 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 		lua_pushvalue(L, -2);
 		lua_setfield(L, -2, "name");
 	}
-	luaL_checktype(L, -1, LUA_TTABLE);
+	check_item(L, c, "topics", "a name or a table");
 #define OPTION_NAME(name, ...) #name,
 	static const char *const beyond[] = { "labels", TOPIC_OPTION_MAP(OPTION_NAME) NULL };
 	spec_copy_table(L);
+	spec_split_fields(L, VIEW_TOPIC);
+	lua_insert(L, -2);
+	const int shown_at = lua_gettop(L) - 1;
 	split_fields(L, beyond);
 	struct topic t;
 	struct topic_extra extra;
@@ -333,11 +397,13 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 	read_record(L, c, lua_gettop(L), &topic_extra_type, &extra);
 	if (t.name.len == 0)
 		luaL_error(L, "a topic has no name");
+	spec_read_stated(L, c, shown_at, VIEW_TOPIC,
+	                 view_subject_key(&(struct view_subject){ .topic = &(struct fsm_topic){ .name = t.name } }));
 	if (c->is_of_workers)
 		make_stateless(&t, &extra);
 	if (replace_topic(L, c, &t, &extra))
 		return;
-	if (t.partitions == 0)
+	if (t.partitions == 0 && !t.remote) /* The stub of a remote child has none. */
 		t.partitions = TOPIC_PARTITIONS_MIN;
 	if (t.id.len == 0)
 		t.id =
@@ -389,19 +455,24 @@ static LUA_JUMPS struct opt_u64 field_offset(lua_State *L, int index, const char
 	return out;
 }
 
-/* The copies of a partition: [{ id=, in_sync=, coming=, replaces= }], in sync when that is not said. */
+/* The copies of a partition: [{ id=, in_sync=, coming=, replaces= }], in sync when that is not said.
+ * A replica may be given as its id alone. */
 void spec_read_replicas(lua_State *L, struct spec_cluster *c, int index, bool is_description, struct fsm_replicas *out)
 {
-	static const char *const names[] = { "id",           "in_sync", "coming", "replaces",   "eligible",
-		                             "lagging",      "best",    "leo",    "last_epoch", "fault",
-		                             "fault_reason", "early",   NULL };
 	*out = (struct fsm_replicas){ 0 };
 	if (lua_getfield(L, index, "replicas") == LUA_TTABLE) {
 		const int list = lua_gettop(L);
 		for (; lua_rawgeti(L, list, (lua_Integer)out->count + 1) != LUA_TNIL; out->count++) {
-			luaL_checktype(L, -1, LUA_TTABLE);
+			if (lua_type(L, -1) == LUA_TSTRING) {
+				lua_newtable(L);
+				lua_insert(L, -2);
+				lua_setfield(L, -2, "id");
+			}
+			if (is_description || !lua_istable(L, -1))
+				check_item(L, c, "replicas", "an id or a table");
+			spec_check_types(L, -1, VIEW_REPLICA);
 			if (is_description)
-				spec_check_record(L, c, lua_gettop(L), "a replica", names);
+				spec_check_names(L, c, -1, VIEW_REPLICA);
 			if (out->count == FSM_REPLICAS_MAX)
 				luaL_error(L, "a partition can have at most %d replicas", FSM_REPLICAS_MAX);
 			const bool coming = field_flag(L, list + 1, "coming", false);
@@ -444,7 +515,8 @@ static LUA_JUMPS void add_copies(lua_State *L, struct spec_cluster *c, const str
 	size_t n = 0;
 	put_owner_first(set, a->owner_id);
 	if (a->owner_id.len && !str_eq(set->items[0].id, a->owner_id))
-		luaL_error(L, "the owner of %s/%d is not one of its replicas", a->topic.p, (int)a->partition);
+		luaL_error(L, "the owner of %s/%d is not one of its replicas", arena_str(&c->arena, a->topic).p,
+		           (int)a->partition);
 	for (size_t i = 0; i < set->count; i++) {
 		if (!set->items[i].coming && set->items[i].replaces.len == 0)
 			ids[n++] = set->items[i].id;
@@ -475,11 +547,12 @@ static LUA_JUMPS void add_copies(lua_State *L, struct spec_cluster *c, const str
 			.topic = a->topic, .expect_id = topic_id, .partition = a->partition, .expect_epoch = 1 });
 }
 
-void spec_match_leader(lua_State *L, int assignment)
+void spec_match_leader(lua_State *L, int assignment, bool is_description)
 {
 	const int top = lua_gettop(L);
 	if (lua_getfield(L, assignment, "owner_id") == LUA_TNIL) {
-		lua_getfield(L, assignment, "leader");
+		if (lua_getfield(L, assignment, "leader") != LUA_TSTRING && is_description && !lua_isnil(L, -1))
+			luaL_error(L, "`leader` of an assignment must be a member's id");
 		lua_setfield(L, assignment, "owner_id");
 	} else {
 		if (lua_rawlen(L, -1) == 0)
@@ -511,15 +584,12 @@ static LUA_JUMPS bool place_shard(lua_State *L, struct spec_cluster *c, const st
 
 static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 {
-	luaL_checktype(L, -1, LUA_TTABLE);
-	static const char *const beyond[] = { "pinned",    "replicas", "stats",           "progress",
-		                              "preferred", "moved_at", "fault",           "fault_reason",
-		                              "raised",    "leader",   "former_owner_id", NULL };
+	check_item(L, c, "assignments", "a table");
 	struct fsm_replicas set;
 	struct assignment a;
 	spec_copy_table(L);
-	spec_match_leader(L, lua_gettop(L));
-	split_fields(L, beyond);
+	spec_match_leader(L, lua_gettop(L), true);
+	spec_split_fields(L, VIEW_ASSIGNMENT);
 	const int extra_at = lua_gettop(L);
 	bool pinned = field_flag(L, extra_at, "pinned", false);
 	spec_read_replicas(L, c, extra_at, true, &set);
@@ -539,6 +609,10 @@ static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 	} else if (set.count > 0) {
 		add_copies(L, c, &a, &set);
 	} else {
+		if (a.owner_id.len == 0)
+			luaL_error(
+			    L,
+			    "an assignment needs a `leader` or `replicas`; leave out a partition that is not placed");
 		spec_add_command(L, c, CMD_PARTITION_ASSIGN, &a);
 	}
 	if (target.len)
@@ -560,7 +634,9 @@ static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 static LUA_JUMPS void add_pending(lua_State *L, struct spec_cluster *c)
 {
 	static const char *const names[] = { "member", "partitions", "copies", "leads", NULL };
-	luaL_checktype(L, -1, LUA_TTABLE);
+	check_item(L, c, "pending", "a table");
+	for (const char *const *name = names; *name; name++)
+		spec_check_type(L, -1, "a plan", *name, name == names ? VIEW_TYPE_TEXT : VIEW_TYPE_INTEGER);
 	const int at = lua_gettop(L);
 	const size_t n = c->view.pending_count;
 	struct view_pending *all = arena_alloc(&c->arena, (n + 1) * sizeof(*all));
@@ -583,8 +659,9 @@ static LUA_JUMPS void add_pending(lua_State *L, struct spec_cluster *c)
 static LUA_JUMPS void add_server(lua_State *L, struct spec_cluster *c)
 {
 	static const char *const names[] = { "id", "voter", "leader", "alive", NULL };
-	luaL_checktype(L, -1, LUA_TTABLE);
+	check_item(L, c, "servers", "a table");
 	const int at = lua_gettop(L);
+	spec_check_type(L, at, "a server", "id", VIEW_TYPE_TEXT);
 	spec_check_record(L, c, at, "a server", names);
 	if (c->view.server_count == SPEC_SERVERS_MAX)
 		luaL_error(L, "a cluster has at most %d servers", SPEC_SERVERS_MAX);
@@ -600,9 +677,12 @@ LUA_JUMPS void spec_each(lua_State *L, struct spec_cluster *c, int table, const 
                          void (*add)(lua_State *L, struct spec_cluster *c))
 {
 	if (lua_getfield(L, table, name) != LUA_TNIL) {
-		luaL_checktype(L, -1, LUA_TTABLE);
+		if (!lua_istable(L, -1))
+			luaL_error(L, "'%s' must be a list", name);
 		const int list = lua_gettop(L);
 		for (lua_Integer i = 1; lua_rawgeti(L, list, i) != LUA_TNIL; i++) {
+			buf_put(&c->sources, &(struct spec_source){ name, i, c->entry_count },
+			        sizeof(struct spec_source));
 			add(L, c);
 			lua_settop(L, list);
 		}
@@ -631,19 +711,36 @@ static LUA_JUMPS void read_fleet_setting(lua_State *L, struct spec_cluster *c, e
 static LUA_JUMPS void read_settings(lua_State *L, struct spec_cluster *c, int index)
 {
 	if (lua_getfield(L, index, "settings") != LUA_TNIL) {
-		luaL_checktype(L, -1, LUA_TTABLE);
+		spec_check_type(L, index, "a cluster", "settings", VIEW_TYPE_TABLE);
 		for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
-			const char *key = luaL_checkstring(L, -2);
+			if (lua_type(L, -2) != LUA_TSTRING)
+				luaL_error(L, "`settings` must have names as its keys");
+			const char *key = lua_tostring(L, -2);
 			enum fsm_setting s;
 			enum fsm_fleet_setting fleet;
-			if (fsm_setting_find(str_of(key), &s))
-				c->view.settings[s] = luaL_checkinteger(L, -1);
-			else if (fsm_fleet_find(str_of(key), &fleet))
+			if (fsm_setting_find(str_of(key), &s)) {
+				spec_check_type(L, lua_gettop(L) - 2, "the settings", key, VIEW_TYPE_INTEGER);
+				c->view.settings[s] = lua_tointeger(L, -1);
+			} else if (fsm_fleet_find(str_of(key), &fleet)) {
 				read_fleet_setting(L, c, fleet);
-			else if (!c->ignore_unknown)
+			} else if (!c->ignore_unknown) {
 				luaL_error(L, "unknown setting '%s'", key);
+			}
 		}
 	}
+	lua_pop(L, 1);
+}
+
+static LUA_JUMPS void read_overview(lua_State *L, struct spec_cluster *c)
+{
+	const struct fsm_report_key no_partition = { .kind = FSM_REPORT_PARTITION_STATS };
+	c->lacks_load = !field_flag(L, 1, "has_load", true);
+	if (field_flag(L, 1, "has_load", false)) { /* The table remembers that it has had a report. */
+		(void)fsm_reports_put(c->view.reports, no_partition, "", 1, 0);
+		(void)fsm_reports_put(c->view.reports, no_partition, "", 0, 0);
+	}
+	lua_getfield(L, 1, "other_topics");
+	c->view.other_topics = lua_tointeger(L, -1) > 0 ? (uint64_t)lua_tointeger(L, -1) : 0;
 	lua_pop(L, 1);
 }
 
@@ -653,6 +750,7 @@ void spec_read_description(lua_State *L, struct spec_cluster *c)
 	fsm_settings_default(c->view.settings);
 	fsm_fleet_inherit(&c->view.fleet, STR_LIT(""), STR_LIT(""));
 	read_settings(L, c, 1);
+	read_overview(L, c);
 	spec_each(L, c, 1, "servers", add_server);
 	spec_each(L, c, 1, "members", add_member);
 	spec_each(L, c, 1, "topics", add_topic);
@@ -662,6 +760,33 @@ void spec_read_description(lua_State *L, struct spec_cluster *c)
 	if (!c->is_of_workers)
 		spec_each(L, c, 1, "assignments", add_assignment);
 	spec_each(L, c, 1, "pending", add_pending);
+}
+
+/* A partition is placed with its first replica as the leader, which leaves that replica in sync. Only its loss of data
+ * changes that, and begins another epoch. Released specs may rely on the replica's being in sync, so this needs a
+ * described `leader_epoch`, which they cannot have. */
+static LUA_JUMPS void distrust_first_replica(lua_State *L, struct spec_cluster *c)
+{
+	const int at = lua_gettop(L);
+	struct fsm_replicas set;
+	struct fsm_partition p;
+	if (field_text(L, c, at, "owner_id", "").len > 0 || lua_getfield(L, at, "leader_epoch") == LUA_TNIL)
+		return;
+	spec_read_replicas(L, c, at, true, &set);
+	lua_getfield(L, at, "partition");
+	if (set.count == 0 || set.items[0].in_sync || set.items[0].eligible ||
+	    fsm_get_partition(c->view.txn, field_text(L, c, at, "topic", ""), (uint32_t)lua_tointeger(L, -1), &p) !=
+	        0 ||
+	    p.leader.len > 0)
+		return;
+	spec_state_integer(L, c, view_replica_key(p.at.topic, (uint32_t)p.at.partition, STR_LIT("")), "first_epoch", 2);
+	spec_add_command(L, c, CMD_REPLICA_RESIGN, &(struct cmd_replica_resign){ p.at, set.items[0].id, true });
+}
+
+void spec_complete_assignments(lua_State *L, struct spec_cluster *c)
+{
+	spec_each(L, c, 1, "assignments", distrust_first_replica);
+	spec_apply_added(L, c);
 }
 
 static LUA_JUMPS void stop_if_described(lua_State *L, struct spec_cluster *c)
@@ -680,6 +805,7 @@ void spec_read_shards(lua_State *L, struct spec_cluster *c)
 {
 	spec_declare_topics(L, c, false);
 	spec_each(L, c, 1, "assignments", add_assignment);
+	spec_each(L, c, 1, "unplaced", add_assignment);
 	spec_apply_added(L, c);
 	spec_report_shards(L, c, NULL);
 	spec_stop_described(L, c, 1);

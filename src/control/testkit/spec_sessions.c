@@ -16,7 +16,7 @@
 
 struct spec_registration {
 	struct str id;
-	uint32_t features;
+	struct spec_session session;
 };
 
 enum start { SAME_PROCESS, AFTER_STOP, AFTER_CRASH };
@@ -27,6 +27,7 @@ struct declaration {
 	struct member_extra extra;
 	struct fsm_broker broker;
 	struct str session;
+	bool lacks_lease;
 };
 
 uint64_t spec_lease_ms(const struct cluster_view *v, uint32_t features)
@@ -82,7 +83,7 @@ static LUA_JUMPS void add_registration(lua_State *L, struct spec_cluster *c, con
 	const struct cmd_broker_register command = {
 		.member = &member,
 		.features = d->broker.features,
-		.lease_ms = spec_lease_ms(&c->view, d->broker.features),
+		.lease_ms = d->lacks_lease ? 0 : spec_lease_ms(&c->view, d->broker.features),
 		.beside = d->broker.beside,
 		.running_session = start == SAME_PROCESS ? d->session : STR_LIT(""),
 		.stopped_session = start == AFTER_STOP ? d->session : STR_LIT(""),
@@ -97,30 +98,33 @@ static LUA_JUMPS void add_registration(lua_State *L, struct spec_cluster *c, con
 
 /* ---- Described brokers ---- */
 
-/* A broker of protocol 3 must confirm each leadership that it gets, but the described ones are established. So it
- * declares that feature only after the assignments. */
-void spec_register_described(lua_State *L, struct spec_cluster *c, const struct member *m, uint32_t features)
+uint32_t spec_plain_features(void)
 {
-	const struct cmd_member_register member = { .id = m->id, .addr = m->addr, .session = FIRST_SESSION };
-	const struct cmd_broker_register command = { .member = &member,
-		                                     .features = features & ~(uint32_t)BROKER_PROTOCOL_3,
-		                                     .lease_ms = spec_lease_ms(&c->view, features),
-		                                     .running_session = member.session };
-	spec_add_command(L, c, CMD_BROKER_REGISTER, &command);
-	if (features & BROKER_PROTOCOL_3)
-		buf_put(&c->registrations, &(struct spec_registration){ m->id, features },
-		        sizeof(struct spec_registration));
+	return PLAIN_FEATURES;
 }
 
-/* It stops before it has any assignment, so the described ones stay as they are. */
-void spec_register_stopped(lua_State *L, struct spec_cluster *c, const struct member *m, uint32_t features)
+/* A broker of protocol 3 must confirm each leadership that it gets, but the described ones are established. So it
+ * declares that feature only after the assignments. One that has stopped does so before it has any, so that they stay
+ * as described. */
+void spec_register_described(lua_State *L, struct spec_cluster *c, const struct member *m, struct spec_session session)
 {
 	const struct cmd_member_register member = { .id = m->id, .addr = m->addr, .session = FIRST_SESSION };
-	const struct cmd_broker_register command = { .member = &member,
-		                                     .features = features ? features : PLAIN_FEATURES,
-		                                     .running_session = member.session };
+	const bool is_completed_later = !session.is_stopped && (session.features & BROKER_PROTOCOL_3);
+	const struct cmd_broker_register command = {
+		.member = &member,
+		.features = is_completed_later ? session.features & ~(uint32_t)BROKER_PROTOCOL_3 : session.features,
+		.lease_ms = session.has_lease ? spec_lease_ms(&c->view, session.features) : 0,
+		.beside = session.is_beside,
+		.running_session = member.session,
+	};
+	if (session.is_beside)
+		spec_add_command(L, c, CMD_MEMBER_JOIN, m);
 	spec_add_command(L, c, CMD_BROKER_REGISTER, &command);
-	spec_add_command(L, c, CMD_BROKER_STOP, &(struct cmd_name){ m->id });
+	if (session.is_stopped)
+		spec_add_command(L, c, CMD_BROKER_STOP, &(struct cmd_name){ m->id });
+	if (is_completed_later)
+		buf_put(&c->registrations, &(struct spec_registration){ m->id, session },
+		        sizeof(struct spec_registration));
 }
 
 void spec_complete_registrations(lua_State *L, struct spec_cluster *c)
@@ -128,7 +132,8 @@ void spec_complete_registrations(lua_State *L, struct spec_cluster *c)
 	const struct spec_registration *all = (const void *)c->registrations.data;
 	for (size_t i = 0; i < c->registrations.len / sizeof(*all); i++) {
 		struct declaration d = read_declaration(L, c, all[i].id);
-		d.broker.features = all[i].features;
+		d.broker.features = all[i].session.features;
+		d.lacks_lease = !all[i].session.has_lease;
 		if (fsm_broker_is_known(&d.broker)) /* A member that is described as a server has lost its session. */
 			add_registration(L, c, &d, SAME_PROCESS);
 	}

@@ -39,6 +39,11 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	c->view.replica_changes_held_back = from->view.replica_changes_held_back;
 	worklists_copy(&c->worklists, &from->worklists);
 	c->has_reporters = from->has_reporters;
+	c->view.has_stated_values = from->view.has_stated_values;
+	c->view.has_stated_losses = from->view.has_stated_losses;
+	c->view.has_stated_stalls = from->view.has_stated_stalls;
+	c->view.described_index = from->view.described_index;
+	c->view.other_topics = from->view.other_topics;
 	c->ahead = from->ahead;
 	c->follows = true;
 	return c;
@@ -64,8 +69,10 @@ struct spec_cluster *spec_begin_step(lua_State *L, struct spec_cluster **from)
 void spec_apply_added(lua_State *L, struct spec_cluster *c)
 {
 	spec_end_entry(L, c);
-	if (c->entry_count == 0)
+	if (c->entry_count == 0) {
+		buf_clear(&c->sources);
 		return;
+	}
 	spec_apply_entries(L, c);
 	spec_drop_entries(c);
 	spec_open_view(L, c);
@@ -275,6 +282,36 @@ static LUA_JUMPS int report(lua_State *L)
 		lua_settop(L, STEP_TOP);
 	}
 	return spec_push_result(L, c, from);
+}
+
+static LUA_JUMPS void add_labels(lua_State *L, struct spec_cluster *c)
+{
+	const struct str member = text_of(L, c, "member"), topic = text_of(L, c, "topic");
+	const struct str_map labels = spec_read_label_change(L, c);
+	struct fsm_topic t;
+	struct err e;
+	if (rules_check_labels(&labels, "labels", NULL, &e) != 0)
+		luaL_error(L, "%s", e.msg);
+	if (member.len > 0)
+		spec_add_command(L, c, CMD_MEMBER_LABELS, &(struct cmd_member_labels){ member, labels });
+	else if (fsm_get_topic(c->view.txn, topic, &t) == 0)
+		spec_add_command(L, c, CMD_TOPIC_LABELS,
+		                 &(struct cmd_topic_labels){ topic, fsm_topic_id(t.record), labels });
+	else
+		luaL_error(L, "the cluster has no topic '%s'", topic.p);
+}
+
+int spec_label(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, STEP_FROM);
+	if (c->is_borrowed)
+		return luaL_error(L, "cannot modify a node's live state");
+	for (lua_Integer i = 1; lua_rawgeti(L, STEP_ARGS, i) == LUA_TTABLE; i++) {
+		add_labels(L, c);
+		lua_settop(L, STEP_ARGS);
+	}
+	spec_apply_added(L, c);
+	return 0;
 }
 
 int spec_copy(lua_State *L)

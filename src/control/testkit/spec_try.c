@@ -397,7 +397,7 @@ static LUA_JUMPS void read_partition(lua_State *L, struct trial *t, struct failo
 	check_given(L, lua_istable(L, record), "assignment");
 	spec_copy_table(L);
 	lua_replace(L, record);
-	spec_match_leader(L, record);
+	spec_match_leader(L, record, false);
 	lua_getfield(L, record, "partition");
 	out->partition = (struct fsm_partition){
 		.at = { .topic = get_text(L, t, record, "topic"), .partition = lua_tointeger(L, record + 1) },

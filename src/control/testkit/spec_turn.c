@@ -279,6 +279,7 @@ static LUA_JUMPS int open_controller(lua_State *L)
 		{ "dismiss_workers", dismiss_workers },
 		{ "has_lost_worker", has_lost_worker },
 		{ "has_recovery_hold", has_recovery_hold },
+		{ "label", spec_label },
 		{ "register_members", spec_register_members },
 		{ "set_load", spec_set_load },
 		{ "tick", spec_tick },

@@ -93,6 +93,11 @@ struct cluster_view {
 	size_t silence_count;
 	int64_t (*silence_ms)(struct str member); /* used without `silences`; may be NULL; returns -1 if unknown */
 	bool ages_from_records;                   /* a test cluster: silence is the age of `last_heartbeat` */
+	bool has_stated_values;                   /* Its description has some; see view_show.h. */
+	bool has_stated_losses;                   /* Among them is a partition that has lost records. */
+	bool has_stated_stalls;                   /* or a stalled replica */
+	raft_index described_index;               /* the last entry of its description */
+	uint64_t other_topics;                    /* It lacks this many topics of the cluster that it is a copy of. */
 	bool replica_changes_held_back;           /* a server cannot apply them yet */
 	struct view_choices *choices;             /* view_choices.h; set only while `allowed` checks a decision */
 	struct fsm_progress *log_ends;            /* what partition leaders reported; may be NULL */
@@ -123,6 +128,7 @@ struct cluster_view {
  * user value free for its maker. */
 /* For how long the leader has heard nothing of it, in seconds; -1: it has not watched it. */
 double cluster_view_watched_silence(const struct cluster_view *v, struct str id);
+double view_heartbeat_age(const struct cluster_view *v, struct str id); /* by its record; -1 without one */
 LUA_JUMPS void cluster_view_push(lua_State *L, struct cluster_view *v);
 /* Charges the view's work to the sandbox, and gives the run the view's time, seed and log. `warnings` may be NULL. */
 void cluster_view_attach(struct cluster_view *v, struct sandbox *sb, struct buf *warnings);

@@ -1,58 +1,108 @@
 /* A view as one document: the state behind it, and what this leader knows beside. Whoever reads it with veena.cluster{}
- * has the same cluster before them, but for epochs, which begin at 1 there. */
+ * has the same cluster before them. */
 #include "codec/json.h"
 #include "control/view/evidence.h"
 #include "control/view/view.h"
-#include "control/view/view_faults.h"
 #include "control/view/view_load.h"
 #include "control/view/view_scope.h"
+#include "control/view/view_show.h"
 #include "fsm/formats.h"
-#include "fsm/members/maintenance.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
-#include "model/protocol.h"
 #include "model/records.h"
 
 #define PAGE_BYTES (1u << 20)
 
 struct describing {
 	const struct cluster_view *view;
-	struct json_writer w, assignments; /* the second is appended to the first at the end */
-	struct arena arena;                /* of one record */
-	size_t limit;                      /* of w.out's length */
+	struct json_writer w, assignments, unplaced; /* The others are appended to the first at the end. */
+	struct arena arena;                          /* of one record */
+	size_t limit;                                /* of w.out's length */
 	struct evidence_sources evidence;
 };
 
 static int room(const struct describing *d)
 {
-	return d->w.out->len + d->assignments.out->len > d->limit ? ERR_FULL : 0;
+	return d->w.out->len + d->assignments.out->len + d->unplaced.out->len > d->limit ? ERR_FULL : 0;
 }
 
-static void put_head(struct describing *d)
+/* ---- The cluster's own fields. Policies read them through methods, so they are only in the copy. ---- */
+
+VIEW_SHOW(index)
 {
-	const struct cluster_view *v = d->view;
-	struct json_writer *w = &d->w;
-	json_field_u64(w, "index", v->index);
-	if (fsm_get_format(v->txn) < FSM_FORMAT_NEWEST)
-		json_field_u64(w, "format", fsm_get_format(v->txn));
-	json_key(w, "now");
-	json_put_double(w, v->now_s);
-	json_field_str(w, "leader", v->leader);
-	json_field_u64(w, "term", v->term);
-	json_key(w, "leader_for_s");
-	json_put_double(w, v->leader_for_s);
-	json_key(w, "settings");
+	view_put_integer(out, name, (int64_t)s->v->index);
+}
+
+VIEW_SHOW(format)
+{
+	if (fsm_get_format(s->v->txn) < FSM_FORMAT_NEWEST)
+		view_put_integer(out, name, fsm_get_format(s->v->txn));
+}
+
+VIEW_SHOW(now)
+{
+	view_put_number(out, name, s->v->now_s);
+}
+
+VIEW_SHOW(raft_leader)
+{
+	view_put_text(out, name, s->v->leader);
+}
+
+VIEW_SHOW(term)
+{
+	view_put_integer(out, name, (int64_t)s->v->term);
+}
+
+VIEW_SHOW(leader_for_s)
+{
+	view_put_number(out, name, s->v->leader_for_s);
+}
+
+VIEW_SHOW(has_load)
+{
+	view_put_bool(out, name, fsm_reports_ever_had_load(s->v->reports));
+}
+
+/* The overview of the brokers counts the stateless topics too. */
+VIEW_SHOW(other_topics)
+{
+	struct fsm_topic_iter it = { 0 };
+	struct fsm_topic t;
+	uint64_t count = s->v->other_topics;
+	if (s->v->scope)
+		return;
+	int rc = fsm_topic_iter_open(&it, s->v->txn, STR_LIT(""), STR_LIT(""));
+	while (rc == 0 && (rc = fsm_topic_iter_next(&it, &t)) == 0)
+		count += !view_shows_topic(s->v, t.name, t.stateless);
+	fsm_topic_iter_close(&it);
+	view_note_read(out, rc);
+	if (count > 0)
+		view_put_integer(out, name, (int64_t)count);
+}
+
+VIEW_SHOW(settings)
+{
+	const struct cluster_view *v = s->v;
+	struct json_writer *w = out->w;
+	json_key(w, name);
 	json_begin_object(w);
 	for (size_t i = 0; i < FSM_SETTING_COUNT; i++)
 		json_field_i64(w, fsm_settings[i].name, v->settings[i]);
-	for (enum fsm_fleet_setting s = 0; s < FSM_FLEET_COUNT; s++) {
-		if (v->fleet.is_stored[s] || !fsm_fleet_is_default(&v->fleet, s)) {
-			json_key(w, fsm_fleet_settings[s].name);
-			fsm_fleet_write_value(w, s, str_of(v->fleet.values[s]));
+	for (enum fsm_fleet_setting k = 0; k < FSM_FLEET_COUNT; k++) {
+		if (v->fleet.is_stored[k] || !fsm_fleet_is_default(&v->fleet, k)) {
+			json_key(w, fsm_fleet_settings[k].name);
+			fsm_fleet_write_value(w, k, str_of(v->fleet.values[k]));
 		}
 	}
 	json_end_object(w);
-	json_key(w, "servers");
+}
+
+VIEW_SHOW(servers)
+{
+	const struct cluster_view *v = s->v;
+	struct json_writer *w = out->w;
+	json_key(w, name);
 	json_begin_array(w);
 	for (size_t i = 0; i < v->server_count; i++) {
 		json_begin_object(w);
@@ -65,77 +115,45 @@ static void put_head(struct describing *d)
 	json_end_array(w);
 }
 
-static void put_pending(struct describing *d)
+VIEW_SHOW(pending)
 {
-	const struct cluster_view *v = d->view;
-	json_key(&d->w, "pending");
-	json_begin_array(&d->w);
+	const struct cluster_view *v = s->v;
+	json_key(out->w, name);
+	json_begin_array(out->w);
 	for (size_t i = 0; i < v->pending_count; i++) {
 		if (v->pending[i].partitions + v->pending[i].copies + v->pending[i].leads == 0)
 			continue;
-		json_begin_object(&d->w);
-		json_field_str(&d->w, "member", v->pending[i].member);
-		json_field_u64(&d->w, "partitions", v->pending[i].partitions);
-		json_field_u64(&d->w, "copies", v->pending[i].copies);
+		json_begin_object(out->w);
+		json_field_str(out->w, "member", v->pending[i].member);
+		json_field_u64(out->w, "partitions", v->pending[i].partitions);
+		json_field_u64(out->w, "copies", v->pending[i].copies);
 		if (v->pending[i].leads > 0)
-			json_field_u64(&d->w, "leads", v->pending[i].leads);
-		json_end_object(&d->w);
+			json_field_u64(out->w, "leads", v->pending[i].leads);
+		json_end_object(out->w);
 	}
-	json_end_array(&d->w);
+	json_end_array(out->w);
 }
 
-static void put_evidence(struct describing *d, const struct fsm_member *m)
-{
-	const struct evidence e = evidence_of(d->view, &d->evidence, m);
-	if (m->awaits_verdict)
-		json_field_bool(&d->w, "awaits_verdict", true);
-	if (!evidence_is_notable(d->view, &e) && !evidence_is_stopped(m))
-		return;
-	if (m->last_resort) /* It becomes placeable again when its measures end. */
-		json_field_bool(&d->w, "last_resort", true);
-	json_key(&d->w, "evidence");
-	evidence_write(&d->w, d->view, &e);
-}
+/* ---- The records ---- */
 
 static int put_member(struct describing *d, const struct fsm_member *m)
 {
-	struct json_writer *w = &d->w;
+	struct view_out out = { VIEW_IN_COPY, .w = &d->w };
 	struct member rec;
-	struct fsm_broker broker;
 	struct str record;
-	int rc = fsm_get_broker(d->view->txn, m->id, &broker);
-	if (rc == 0)
-		rc = fsm_get_member_record(d->view->txn, m->id, &record);
+	int rc = fsm_get_member_record(d->view->txn, m->id, &record);
 	if (rc == 0)
 		rc = record_read_json(&member_type, record, &d->arena, &rec, NULL, NULL) ? ERR_CORRUPT : 0;
 	if (rc)
 		return rc;
 	rec.draining = m->draining; /* A scope drains its workers in maintenance. */
-	const double silent_s = cluster_view_watched_silence(d->view, m->id);
-	json_begin_object(w);
-	record_write_json_fields(&member_type, &rec, RECORD_PUBLIC, w);
-	json_field_cstr(w, "kind", view_kind_name(d->view, m));
-	json_field_bool(w, "placeable", m->placeable);
-	if (m->cordoned)
-		json_field_bool(w, "cordoned", true);
-	fsm_write_maintenance(w, &m->maintenance);
-	json_key(w, "tags");
-	json_put_raw(w, m->tags);
-	json_key(w, "labels");
-	json_put_raw(w, m->labels);
-	if (fsm_broker_is_known(&broker) && m->leased) /* A described member with features holds a lease. */
-		broker_features_write(w, broker.features);
-	if (silent_s >= 0) {
-		json_key(w, "silent_s");
-		json_put_double(w, silent_s);
-	}
-	struct view_fault fault;
-	view_member_fault(d->view, m->id, &fault);
-	view_write_fault(w, &fault);
-	put_evidence(d, m);
-	rc = view_write_member_load(w, d->view, m->id);
-	json_end_object(w);
-	return rc;
+	const struct evidence e = evidence_of(d->view, &d->evidence, m);
+	const bool is_notable = evidence_is_notable(d->view, &e) || evidence_is_stopped(m);
+	json_begin_object(&d->w);
+	record_write_json_fields(&member_type, &rec, RECORD_PUBLIC, &d->w);
+	view_show_member(&out, d->view, m, is_notable ? &e : NULL);
+	json_end_object(&d->w);
+	return out.rc;
 }
 
 static int put_members(struct describing *d)
@@ -154,52 +172,28 @@ static int put_members(struct describing *d)
 	return rc;
 }
 
-static void put_fault(struct describing *d, const struct view_partition *p, struct str id)
-{
-	struct view_fault fault;
-	view_replica_fault(d->view, p->topic, p->partition, p->owner.owner, &p->set, id, &fault);
-	view_write_fault(&d->assignments, &fault);
-}
-
-static void put_replicas(struct describing *d, const struct view_partition *p)
-{
-	struct json_writer *w = &d->assignments;
-	json_key(w, "replicas");
-	json_begin_array(w);
-	for (size_t i = 0; i < p->set.count; i++) {
-		json_begin_object(w);
-		fsm_write_replica_fields(w, &p->set.items[i]);
-		put_fault(d, p, p->set.items[i].id);
-		json_end_object(w);
-	}
-	json_end_array(w);
-}
-
 static int put_partition(struct describing *d, const struct fsm_topic *t, struct str topic_id, uint32_t partition)
 {
-	struct json_writer *w = &d->assignments;
+	struct view_out out = { VIEW_IN_COPY, .w = &d->assignments };
 	struct view_partition p;
-	int rc = view_read_partition(d->view, t, topic_id, partition, &p);
-	if (rc || (p.owner.owner.len == 0 && p.set.count == 0))
+	const int rc = view_read_partition(d->view, t, topic_id, partition, &p);
+	if (rc)
 		return rc;
-	json_begin_object(w);
-	json_field_str(w, "topic", t->name);
-	json_field_u64(w, "partition", partition);
-	json_field_str(w, "owner_id", p.owner.owner);
-	if (p.owner.target.len > 0)
-		json_field_str(w, "target_id", p.owner.target);
-	if (p.owner.pinned)
-		json_field_bool(w, "pinned", true);
-	put_fault(d, &p, p.owner.owner);
-	if (p.set.count > 0)
-		put_replicas(d, &p);
-	rc = view_write_partition_load(w, d->view, &p);
-	json_end_object(w);
-	return rc;
+	/* A shard that has lost its worker still has its load and its history. */
+	if (p.owner.owner.len == 0 && p.set.count == 0) {
+		if (!d->view->scope)
+			return 0;
+		out.w = &d->unplaced;
+	}
+	json_begin_object(out.w);
+	view_show_assignment(&out, d->view, topic_id, &p);
+	json_end_object(out.w);
+	return out.rc;
 }
 
 static int put_topic(struct describing *d, const struct fsm_topic *t)
 {
+	struct view_out out = { VIEW_IN_COPY, .w = &d->w };
 	struct topic_extra extra;
 	struct topic rec;
 	int rc = record_read_json(&topic_type, t->record, &d->arena, &rec, NULL, NULL) ? ERR_CORRUPT : 0;
@@ -210,7 +204,9 @@ static int put_topic(struct describing *d, const struct fsm_topic *t)
 	json_begin_object(&d->w);
 	record_write_json_fields(&topic_type, &rec, RECORD_PUBLIC, &d->w);
 	record_write_json_fields(&topic_extra_type, &extra, RECORD_PUBLIC, &d->w);
+	view_show_fields(&out, VIEW_TOPIC, &(struct view_subject){ d->view, .topic = t });
 	json_end_object(&d->w);
+	rc = out.rc;
 	for (uint32_t p = 0; rc == 0 && p < t->partition_count; p++)
 		rc = put_partition(d, t, rec.id.p ? rec.id : STR_LIT(""), p);
 	return rc;
@@ -238,25 +234,33 @@ static int put_topics(struct describing *d, size_t page_bytes, struct str *after
 static int describe(const struct cluster_view *v, size_t max, size_t page_bytes, struct str *after, struct buf *out)
 {
 	const size_t before = out->len;
-	struct buf assignments = { 0 };
+	struct buf assignments = { 0 }, unplaced = { 0 };
 	struct describing d = { .view = v,
 		                .w = { .out = out },
 		                .assignments = { .out = &assignments },
+		                .unplaced = { .out = &unplaced },
 		                .limit = max > SIZE_MAX - before ? SIZE_MAX : before + max };
 	json_begin_object(&d.w);
-	put_head(&d);
-	put_pending(&d);
-	int rc = put_members(&d);
+	struct view_out head = { VIEW_IN_COPY, .w = &d.w };
+	view_show_fields(&head, VIEW_CLUSTER, &(struct view_subject){ .v = v });
+	int rc = head.rc ? head.rc : put_members(&d);
 	json_key(&d.w, "topics");
 	json_begin_array(&d.w);
 	json_begin_array(&d.assignments);
+	json_begin_array(&d.unplaced);
 	if (rc == 0)
 		rc = put_topics(&d, page_bytes, after);
 	json_end_array(&d.assignments);
+	json_end_array(&d.unplaced);
 	json_end_array(&d.w);
 	json_key(&d.w, "assignments");
 	json_put_raw(&d.w, (struct str){ (const char *)assignments.data, assignments.len });
+	if (unplaced.len > strlen("[]")) {
+		json_key(&d.w, "unplaced");
+		json_put_raw(&d.w, (struct str){ (const char *)unplaced.data, unplaced.len });
+	}
 	json_end_object(&d.w);
+	buf_fini(&unplaced);
 	buf_fini(&assignments);
 	arena_fini(&d.arena);
 	if (rc)

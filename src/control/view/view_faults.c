@@ -1,7 +1,6 @@
 #include "control/view/view_faults.h"
 
 #include "codec/utf8.h"
-#include "control/sandbox/lua_value.h"
 #include "fsm/partitions/facts.h"
 
 struct fsm_report_key view_fault_key(struct str id, struct str topic, uint32_t partition)
@@ -44,21 +43,4 @@ void view_replica_fault(const struct cluster_view *v, struct str topic, uint32_t
 	read_described(v, id, topic, partition, out);
 	if (!leads && out->cause >= FSM_FAULT_STARTING) /* It has been replaced since the description. */
 		out->cause = FSM_FAULT_NONE;
-}
-
-void view_set_fault(lua_State *L, const struct view_fault *f)
-{
-	if (f->early)
-		lua_set_bool(L, "early", true);
-	if (!f->cause)
-		return;
-	lua_set_str(L, "fault", str_of(fsm_fault_names[f->cause]));
-	lua_set_str(L, "fault_reason", str_of(f->reason));
-}
-
-void view_write_fault(struct json_writer *w, const struct view_fault *f)
-{
-	if (f->early)
-		json_field_bool(w, "early", true);
-	fsm_write_fault(w, (struct fsm_fault){ f->cause, str_of(f->reason) });
 }

@@ -23,8 +23,4 @@ void view_member_fault(const struct cluster_view *v, struct str id, struct view_
 void view_replica_fault(const struct cluster_view *v, struct str topic, uint32_t partition, struct str leader,
                         const struct fsm_replicas *set, struct str id, struct view_fault *out);
 
-/* Add the fields "fault", "fault_reason" and "early", where they apply, to the table on top or the open object. */
-LUA_JUMPS void view_set_fault(lua_State *L, const struct view_fault *f);
-void view_write_fault(struct json_writer *w, const struct view_fault *f);
-
 #endif /* CONTROL_VIEW_VIEW_FAULTS_H */

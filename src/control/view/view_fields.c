@@ -9,13 +9,16 @@
 #include "control/view/view_internal.h"
 #include "fsm/serving/withheld.h"
 #include "model/records.h"
+#include "model/view_fields.h"
 
-/* docs/reference/policies.md and goals.md describe these. The engine's tables lack only the first group. */
-#define RECORD_FIELDS                                                                                                  \
-	"addr cluster_addr kind status status_since status_changes last_heartbeat placeable build "                    \
-	"entry_types smoothed fault fault_reason withheld awaits_verdict stopping"
-#define MEMBER_FIELDS                                                                                                  \
-	RECORD_FIELDS " id tags labels stats site pool alive draining eligible demoted cordoned maintenance silent_s"
+#define IF_0(text)
+#define IF_1(text) text
+#define RECORD_NAME(name, type, record, ...) IF_##record(" " #name)
+
+/* docs/reference/policies.md and goals.md describe these. */
+#define MEMBER_FIELDS "id addr cluster_addr last_heartbeat build entry_types" VIEW_MEMBER_FIELDS(RECORD_NAME)
+/* The engine's tables have these by themselves. */
+#define ENGINE_FIELDS "id tags labels stats site pool alive draining eligible demoted cordoned maintenance silent_s"
 #define GOAL_MEMBER_FIELDS MEMBER_FIELDS " weight singles replicas leads load bytes capacity standby"
 #define PARTITION_FIELDS "topic partition labels members leader former_owner counter stats bytes load"
 /* docs/reference/liveness.md describes these. */
@@ -219,7 +222,8 @@ static LUA_JUMPS int index_member(lua_State *L)
 	const int id = lua_upvalueindex(2), record = lua_upvalueindex(3);
 	if (!v->in_layout || !lua_istable(L, TABLE) || lua_type(L, KEY) != LUA_TSTRING)
 		return 0;
-	if (!str_in_words(view_check_name(L, KEY), RECORD_FIELDS)) {
+	const struct str key = view_check_name(L, KEY);
+	if (str_in_words(key, ENGINE_FIELDS) || !str_in_words(key, MEMBER_FIELDS)) {
 		if (v->is_trial)
 			check_key(L, "a member", GOAL_MEMBER_FIELDS, false);
 		return 0;

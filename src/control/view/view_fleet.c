@@ -8,13 +8,10 @@
 #include "control/view/view_load.h"
 #include "control/view/view_replicas.h"
 #include "control/view/view_scope.h"
+#include "control/view/view_show.h"
 #include "fsm/changes/changes.h"
-#include "fsm/members/drains.h"
 #include "fsm/partitions/assignments.h"
-#include "fsm/partitions/move_list.h"
-#include "fsm/reports/load.h"
 #include "fsm/serving/withheld.h"
-#include "fsm/workers/workers.h"
 #include "model/protocol.h"
 
 #define LIGHTEST_MAX 128
@@ -51,38 +48,6 @@ static LUA_JUMPS void set_averages(lua_State *L, const struct cluster_view *v, s
 	lua_setfield(L, -2, "stats");
 }
 
-static LUA_JUMPS void set_noise(lua_State *L, const struct cluster_view *v, struct str id)
-{
-	struct fsm_stats stats;
-	if (!fsm_stats_get(v->reports, fsm_member_key(FSM_REPORT_MEMBER_STATS, id), &stats, v->reports_ms))
-		return;
-	lua_createtable(L, 0, (int)stats.count);
-	for (size_t i = 0; i < stats.count; i++) {
-		lua_pushlstring(L, stats.items[i].name, stats.items[i].name_len);
-		lua_pushnumber(L, stats.items[i].noise);
-		lua_rawset(L, -3);
-	}
-	lua_setfield(L, -2, "noise");
-}
-
-static LUA_JUMPS void set_ledger(lua_State *L, const struct cluster_view *v, struct str id)
-{
-	const struct fsm_disk disk = fsm_load_disk(v->reports, id, (int64_t)v->now_s);
-	if (disk.reports + disk.arrived + disk.freeing <= 0)
-		return;
-	lua_createtable(L, 0, 7);
-	set_number(L, "bytes", disk.bytes);
-	set_number(L, "capacity", disk.capacity);
-	set_number(L, "arrived", disk.arrived);
-	set_number(L, "doubtful", disk.doubtful);
-	set_number(L, "freeing", disk.freeing);
-	set_number(L, "grown", disk.grown);
-	set_number(L, "reports", disk.reports);
-	if (fsm_is_worker(v->txn, id))
-		set_noise(L, v, id);
-	lua_setfield(L, -2, "ledger");
-}
-
 /* Members of one rack usually have the same tags, so each distinct text is parsed once. */
 static LUA_JUMPS void set_tags(lua_State *L, int cache, const char *name, struct str json)
 {
@@ -95,49 +60,6 @@ static LUA_JUMPS void set_tags(lua_State *L, int cache, const char *name, struct
 		lua_rawset(L, cache);
 	}
 	lua_setfield(L, -2, name);
-}
-
-static LUA_JUMPS void set_drain(lua_State *L, const struct cluster_view *v, struct str id)
-{
-	struct fsm_drain drain;
-	view_check_read(L, fsm_get_drain(v->txn, id, &drain));
-	if (str_is(drain.code, "move_stalled")) /* Its replicas may never arrive, so it must not hold up the others. */
-		drain.rank |= FSM_DRAIN_YIELDS;
-	lua_set_integer(L, "drain_rank", (int64_t)(drain.rank ? drain.rank : v->index + 1));
-	if (str_eq(id, v->trial_drain))
-		lua_set_bool(L, "is_trial", true);
-}
-
-static LUA_JUMPS void set_status(lua_State *L, const struct cluster_view *v, const struct fsm_member *m)
-{
-	const double silent_s = cluster_view_watched_silence(v, m->id);
-	lua_set_bool(L, "alive", view_is_alive(v, m));
-	if (m->awaits_verdict)
-		lua_set_bool(L, "awaits_verdict", true);
-	lua_set_bool(L, "draining", m->draining);
-	if (m->cordoned)
-		lua_set_bool(L, "cordoned", true);
-	if (fsm_in_maintenance(m))
-		lua_set_bool(L, "maintenance", true);
-	if (m->draining)
-		set_drain(L, v, m->id);
-	if (m->draining && m->alive && m->placeable)
-		lua_set_bool(L, "relieves_drains", true);
-	if (m->features & BROKER_LOAD)
-		lua_set_bool(L, "reports_load", true);
-	set_ledger(L, v, m->id);
-	const struct fsm_move_stalls stalls =
-	    fsm_get_move_stalls(v->reports, fsm_member_key(FSM_REPORT_STALLED_TO, m->id), v->reports_ms);
-	if (stalls.peer[0])
-		lua_set_str(L, "stalled_from", str_of(stalls.peer));
-	if (silent_s >= 0) {
-		lua_pushnumber(L, silent_s);
-	} else {
-		cluster_view_push_member(L, v, m->id);
-		lua_getfield(L, -1, "silent_s");
-		lua_remove(L, -2);
-	}
-	lua_setfield(L, -2, "silent_s");
 }
 
 /* A member without a lease may still be serving: it owes a heartbeat only within dead_after_s. */
@@ -201,7 +123,7 @@ LUA_JUMPS void view_push_fleet_row(lua_State *L, const struct cluster_view *v, s
 		set_tags(L, tags, "labels", m->labels);
 	set_report(L, &row);
 	if (with_status)
-		set_status(L, v, m);
+		view_show_member(&(struct view_out){ VIEW_IN_FLEET, .L = L }, v, m, NULL);
 	if (row.is_silent)
 		lua_set_bool(L, "is_silent", true);
 }
@@ -230,7 +152,7 @@ static LUA_JUMPS int view_overview(lua_State *L)
 	lua_createtable(L, 0, 7);
 	lua_set_integer(L, "members", (int64_t)v->members->count);
 	lua_set_bool(L, "is_built_in", v->sb && sandbox_is_trusted(v->sb));
-	lua_set_integer(L, "topics", (int64_t)(v->scope ? v->scope->topics.count : topics));
+	lua_set_integer(L, "topics", (int64_t)(v->scope ? v->scope->topics.count : topics + v->other_topics));
 	lua_set_bool(L, "has_load", fsm_reports_ever_had_load(v->reports));
 	lua_set_bool(L, "is_restoring", view_check_restore(v) != NULL);
 	lua_set_bool(L, "has_held_partitions", view_check_hold(v) != NULL);

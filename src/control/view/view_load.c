@@ -1,10 +1,9 @@
 /* Join members and partitions with their reports and history. */
 #include "control/view/view_load.h"
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_replicas.h"
-#include "control/view/view_returns.h"
+#include "control/view/view_show.h"
 #include "fsm/reports/load.h"
 
 static bool get_stat(const struct cluster_view *v, struct fsm_report_key key, struct str name, double *out)
@@ -18,20 +17,25 @@ static bool get_stat(const struct cluster_view *v, struct fsm_report_key key, st
 	return s != NULL;
 }
 
-static LUA_JUMPS void push_numbers(lua_State *L, const struct cluster_view *v, const struct fsm_stats *stats,
-                                   bool smoothed)
+static LUA_JUMPS void put_number(struct view_out *out, const struct fsm_stat *s, double value, bool may_be_integer)
 {
-	view_charge(v, L, stats->count);
-	lua_createtable(L, 0, (int)stats->count + 1);
-	for (const struct fsm_stat *s = stats->items; s < stats->items + stats->count; s++) {
-		const double value = smoothed ? s->mean : s->value;
-		lua_pushlstring(L, s->name, s->name_len);
-		if (fsm_stat_is_integer(value))
-			lua_pushinteger(L, (lua_Integer)value);
-		else
-			lua_pushnumber(L, value);
-		lua_rawset(L, -3);
-	}
+	char name[FSM_STAT_NAME_MAX + 1];
+	memcpy(name, s->name, s->name_len);
+	name[s->name_len] = '\0';
+	if (may_be_integer && fsm_stat_is_integer(value))
+		view_put_integer(out, name, (int64_t)value);
+	else
+		view_put_number(out, name, value);
+}
+
+/* Leaves the record open. */
+static LUA_JUMPS void begin_numbers(struct view_out *out, const char *name, const struct view_subject *s, bool smoothed)
+{
+	if (out->L)
+		view_charge(s->v, out->L, s->stats->count);
+	view_begin_record(out, name, (int)s->stats->count + 1);
+	for (const struct fsm_stat *stat = s->stats->items; stat < s->stats->items + s->stats->count; stat++)
+		put_number(out, stat, smoothed ? stat->mean : stat->value, true);
 }
 
 static bool is_smoothed(const struct fsm_stats *stats)
@@ -43,30 +47,26 @@ static bool is_smoothed(const struct fsm_stats *stats)
 	return false;
 }
 
-static LUA_JUMPS void set_stats(lua_State *L, const struct cluster_view *v, struct fsm_report_key key)
+VIEW_SHOW(stats)
 {
-	struct fsm_stats stats;
-	double size;
-	const bool is_current = fsm_stats_get(v->reports, key, &stats, v->reports_ms);
-	if (key.kind == FSM_REPORT_PARTITION_STATS && !(is_current && fsm_stats_find(&stats, STR_LIT("bytes"))) &&
-	    fsm_load_last_size(v->reports, key, &size)) {
-		lua_pushnumber(L, size);
-		lua_setfield(L, -2, "last_bytes");
-	}
-	if (!is_current)
+	if (!s->stats)
 		return;
-	push_numbers(L, v, &stats, false);
-	lua_set_integer(L, "age_s", stats.age_ms / 1000);
-	lua_setfield(L, -2, "stats");
-	if (is_smoothed(&stats)) {
-		push_numbers(L, v, &stats, true);
-		lua_setfield(L, -2, "smoothed");
-	}
+	begin_numbers(out, name, s, false);
+	view_put_integer(out, "age_s", s->stats->age_ms / 1000);
+	view_end_record(out, name);
+}
+
+VIEW_SHOW(smoothed)
+{
+	if (!s->stats || !is_smoothed(s->stats))
+		return;
+	begin_numbers(out, name, s, true);
+	view_end_record(out, name);
 }
 
 /* ---- members ---- */
 
-static int get_member_history(const struct cluster_view *v, struct str id, struct fsm_history *out)
+int view_member_history(const struct cluster_view *v, struct str id, struct fsm_history *out)
 {
 	struct view_member_history given;
 	if (fsm_reports_get(v->reports, fsm_member_key(FSM_REPORT_MEMBER_HISTORY, id), &given, v->reports_ms) < 0)
@@ -75,24 +75,54 @@ static int get_member_history(const struct cluster_view *v, struct str id, struc
 	return 0;
 }
 
-void view_set_member_load(lua_State *L, const struct cluster_view *v, struct str id)
+VIEW_SHOW(status_since)
 {
-	struct fsm_history h;
-	view_check_read(L, get_member_history(v, id, &h));
-	if (h.at) {
-		lua_set_integer(L, "status_since", h.at);
-		lua_set_integer(L, "status_changes", fsm_history_recent_changes(&h, (int64_t)v->now_s));
-	}
-	set_stats(L, v, fsm_member_key(FSM_REPORT_MEMBER_STATS, id));
+	if (s->history.at)
+		view_put_integer(out, name, s->history.at);
 }
 
-int view_write_member_load(struct json_writer *w, const struct cluster_view *v, struct str id)
+VIEW_SHOW(status_changes)
 {
-	struct fsm_history h;
-	const int rc = get_member_history(v, id, &h);
-	fsm_write_member_history(w, &h, (int64_t)v->now_s);
-	fsm_write_stats(w, v->reports, fsm_member_key(FSM_REPORT_MEMBER_STATS, id), v->reports_ms);
-	return rc;
+	if (s->history.at)
+		view_put_integer(out, name, fsm_history_recent_changes(&s->history, (int64_t)s->v->now_s));
+}
+
+#define LEDGER_NUMBER(name)                                                                                            \
+	{                                                                                                              \
+#name, offsetof(struct fsm_disk, name)                                                                 \
+	}
+
+const struct view_ledger_number view_ledger_numbers[VIEW_LEDGER_NUMBERS] = {
+	LEDGER_NUMBER(bytes),   LEDGER_NUMBER(capacity), LEDGER_NUMBER(arrived), LEDGER_NUMBER(doubtful),
+	LEDGER_NUMBER(freeing), LEDGER_NUMBER(grown),    LEDGER_NUMBER(reports),
+};
+_Static_assert(sizeof(struct fsm_disk) == VIEW_LEDGER_NUMBERS * sizeof(double), "policies see the whole ledger");
+
+static LUA_JUMPS void put_noise(struct view_out *out, const struct cluster_view *v, struct str id)
+{
+	struct fsm_stats stats;
+	if (!fsm_stats_get(v->reports, fsm_member_key(FSM_REPORT_MEMBER_STATS, id), &stats, v->reports_ms))
+		return;
+	view_begin_record(out, "noise", (int)stats.count);
+	for (const struct fsm_stat *stat = stats.items; stat < stats.items + stats.count; stat++)
+		put_number(out, stat, stat->noise, false);
+	view_end_record(out, "noise");
+}
+
+VIEW_SHOW(ledger)
+{
+	const struct fsm_disk disk = fsm_load_disk(s->v->reports, s->member->id, (int64_t)s->v->now_s);
+	if (disk.reports + disk.arrived + disk.freeing <= 0)
+		return;
+	view_begin_record(out, name, VIEW_LEDGER_NUMBERS);
+	for (size_t i = 0; i < VIEW_LEDGER_NUMBERS; i++) {
+		double value;
+		memcpy(&value, (const char *)&disk + view_ledger_numbers[i].offset, sizeof(value));
+		view_put_number(out, view_ledger_numbers[i].name, value);
+	}
+	if (s->member->kind == FSM_KIND_WORKER)
+		put_noise(out, s->v, s->member->id);
+	view_end_record(out, name);
 }
 
 /* ---- partitions ---- */
@@ -132,45 +162,45 @@ static bool get_progress(const struct cluster_view *v, const struct view_partiti
 	       (out->move_id == 0 || out->move_id == p->owner.move_id);
 }
 
-void view_set_partition_load(lua_State *L, const struct cluster_view *v, const struct view_partition *p)
+VIEW_SHOW(moved_at)
 {
-	struct fsm_move_progress progress;
-	struct fsm_history h;
-	view_check_read(L, view_partition_history(v, p, &h));
-	if (h.at)
-		lua_set_integer(L, "moved_at", h.at);
-	if (p->set.count)
-		lua_set_str(L, "preferred", fsm_history_preferred(&h, &p->set));
-	if (fsm_history_is_raised(&h, &p->set))
-		lua_set_bool(L, "raised", true);
-	const struct fsm_member *former = view_find_former_owner(v, p);
-	if (former)
-		lua_set_str(L, "former_owner_id", former->id);
-	set_stats(L, v, view_partition_key(FSM_REPORT_PARTITION_STATS, p));
-	if (!get_progress(v, p, &progress))
-		return;
-	lua_createtable(L, 0, 4);
-	lua_set_str(L, "phase", str_of(progress.frozen ? "frozen" : "copying"));
-	lua_set_integer(L, "copied_bytes", (int64_t)progress.copied_bytes);
-	lua_set_integer(L, "total_bytes", (int64_t)progress.total_bytes);
-	lua_set_integer(L, "at", (int64_t)(progress.at_ms / 1000));
-	lua_setfield(L, -2, "progress");
+	if (s->history.at)
+		view_put_integer(out, name, s->history.at);
 }
 
-int view_write_partition_load(struct json_writer *w, const struct cluster_view *v, const struct view_partition *p)
+/* A partition without a history prefers its first replica, in a copy too. */
+VIEW_SHOW(preferred)
+{
+	const bool is_implied = out->place == VIEW_IN_COPY && !s->history.at && !s->history.preferred[0];
+	if (s->partition->set.count > 0 && !is_implied)
+		view_put_text(out, name, fsm_history_preferred(&s->history, &s->partition->set));
+}
+
+VIEW_SHOW(raised)
+{
+	view_put_flag(out, name, fsm_history_is_raised(&s->history, &s->partition->set));
+}
+
+VIEW_SHOW(last_bytes)
+{
+	double size;
+	for (size_t i = 0; s->stats && i < s->stats->count; i++) {
+		if (str_is((struct str){ s->stats->items[i].name, s->stats->items[i].name_len }, "bytes"))
+			return;
+	}
+	if (fsm_load_last_size(s->v->reports, view_partition_key(FSM_REPORT_PARTITION_STATS, s->partition), &size))
+		view_put_number(out, name, size);
+}
+
+VIEW_SHOW(progress)
 {
 	struct fsm_move_progress progress;
-	struct fsm_history h;
-	const int rc = view_partition_history(v, p, &h);
-	if (h.at || h.preferred[0])
-		fsm_write_partition_history(w, &h, &p->set);
-	if (fsm_history_is_raised(&h, &p->set))
-		json_field_bool(w, "raised", true);
-	const struct fsm_member *former = view_find_former_owner(v, p);
-	if (former)
-		json_field_str(w, "former_owner_id", former->id);
-	fsm_write_stats(w, v->reports, view_partition_key(FSM_REPORT_PARTITION_STATS, p), v->reports_ms);
-	if (get_progress(v, p, &progress))
-		fsm_write_move_progress(w, &progress);
-	return rc;
+	if (!get_progress(s->v, s->partition, &progress))
+		return;
+	view_begin_record(out, name, 4);
+	view_put_text(out, "phase", str_of(progress.frozen ? "frozen" : "copying"));
+	view_put_integer(out, "copied_bytes", (int64_t)progress.copied_bytes);
+	view_put_integer(out, "total_bytes", (int64_t)progress.total_bytes);
+	view_put_integer(out, "at", (int64_t)(progress.at_ms / 1000));
+	view_end_record(out, name);
 }

@@ -30,11 +30,13 @@ struct fsm_report_key view_partition_key(enum fsm_report_kind kind, const struct
 MUST_CHECK int view_partition_history(const struct cluster_view *v, const struct view_partition *p,
                                       struct fsm_history *out);
 
-/* Add the fields to the Lua record on top of the stack, or to an open JSON object. */
-LUA_JUMPS void view_set_member_load(lua_State *L, const struct cluster_view *v, struct str id);
-LUA_JUMPS void view_set_partition_load(lua_State *L, const struct cluster_view *v, const struct view_partition *p);
-MUST_CHECK int view_write_member_load(struct json_writer *w, const struct cluster_view *v, struct str id);
-MUST_CHECK int view_write_partition_load(struct json_writer *w, const struct cluster_view *v,
-                                         const struct view_partition *p);
+MUST_CHECK int view_member_history(const struct cluster_view *v, struct str id, struct fsm_history *out);
+
+/* The numbers of a member's `ledger`, by their place in struct fsm_disk. */
+#define VIEW_LEDGER_NUMBERS 7
+extern const struct view_ledger_number {
+	const char *name;
+	size_t offset;
+} view_ledger_numbers[VIEW_LEDGER_NUMBERS];
 
 #endif /* CONTROL_VIEW_VIEW_LOAD_H */

@@ -7,10 +7,10 @@
 #include "control/sandbox/lua_value.h"
 #include "control/view/evidence.h"
 #include "control/view/view_choices.h"
-#include "control/view/view_faults.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
 #include "control/view/view_scope.h"
+#include "control/view/view_show.h"
 #include "fsm/members/members.h"
 #include "model/records.h"
 
@@ -33,7 +33,7 @@ static double record_age(const struct cluster_view *v, int64_t last_heartbeat)
 	return since_s < 0 ? 0 : since_s < v->leader_for_s ? since_s : v->leader_for_s;
 }
 
-static double read_record_age(const struct cluster_view *v, struct str id)
+double view_heartbeat_age(const struct cluster_view *v, struct str id)
 {
 	struct str record;
 	struct member m;
@@ -55,7 +55,7 @@ double cluster_view_watched_silence(const struct cluster_view *v, struct str id)
 			return v->silences[i].silent_s;
 	}
 	if (v->ages_from_records && (m || fsm_members_find_any(v->members, id)))
-		return read_record_age(v, id);
+		return view_heartbeat_age(v, id);
 	const int64_t ms = v->silence_ms && !v->silences ? v->silence_ms(id) : -1;
 	return ms < 0 ? -1 : (double)ms / 1000;
 }
@@ -69,28 +69,6 @@ const char *view_kind_name(const struct cluster_view *v, const struct fsm_member
 	return fsm_member_kind_name(given.shows_as_server ? FSM_KIND_SERVER : m->kind);
 }
 
-/* `record` is on top. */
-static LUA_JUMPS double silence_of(lua_State *L, const struct cluster_view *v, struct str id)
-{
-	const double watched_s = cluster_view_watched_silence(v, id);
-	if (watched_s >= 0)
-		return watched_s;
-	lua_getfield(L, -1, "last_heartbeat");
-	const double age_s = record_age(v, lua_tointeger(L, -1));
-	lua_pop(L, 1);
-	return age_s;
-}
-
-static LUA_JUMPS void set_maintenance(lua_State *L, const struct maintenance *grant)
-{
-	lua_createtable(L, 0, 4);
-	lua_set_str(L, "reason", grant->reason);
-	lua_set_str(L, "author", grant->author);
-	lua_set_integer(L, "since", grant->since);
-	lua_set_integer(L, "until", grant->until);
-	lua_setfield(L, -2, "maintenance");
-}
-
 static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, const struct fsm_member *m)
 {
 	struct str record;
@@ -102,30 +80,7 @@ static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, co
 	}
 	view_charge(v, L, VIEW_LOOKUP_WORK + record.len / 8);
 	lua_push_json(L, record);
-	lua_pushnumber(L, silence_of(L, v, m->id));
-	lua_setfield(L, -2, "silent_s");
-	if (m->awaits_verdict) {
-		lua_set_bool(L, "awaits_verdict", true);
-		lua_set_str(L, "status", str_of(view_is_alive(v, m) ? MEMBER_ALIVE : MEMBER_DEAD));
-	}
-	lua_set_bool(L, "draining", m->draining);
-	if (m->worker.is_leaving)
-		lua_set_bool(L, "stopping", true);
-	lua_set_str(L, "kind", str_of(view_kind_name(v, m)));
-	lua_set_bool(L, "placeable", m->placeable);
-	if (m->cordoned)
-		lua_set_bool(L, "cordoned", true);
-	if (fsm_in_maintenance(m))
-		set_maintenance(L, &m->maintenance);
-	lua_push_json(L, m->tags);
-	lua_setfield(L, -2, "tags");
-	lua_push_json(L, m->labels);
-	lua_setfield(L, -2, "labels");
-	view_set_member_load(L, v, m->id);
-	struct view_fault fault;
-	view_member_fault(v, m->id, &fault);
-	view_set_fault(L, &fault);
-	evidence_set_withheld(L, v, m);
+	view_show_member(&(struct view_out){ VIEW_IN_RECORD, .L = L }, v, m, NULL);
 	view_complete_member(L, v);
 }
 

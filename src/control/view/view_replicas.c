@@ -3,6 +3,7 @@
 
 #include "base/fault.h"
 #include "control/view/view_faults.h"
+#include "control/view/view_show.h"
 #include "fsm/fsm.h"
 #include "fsm/partitions/progress.h"
 #include "fsm/recovery/recovery.h"
@@ -51,26 +52,50 @@ const char *view_check_restore(const struct cluster_view *v)
 	return view_check_hold(v);
 }
 
+static bool is_stated_loss(const struct cluster_view *v, struct str topic, uint32_t partition, struct str member)
+{
+	return v->has_stated_losses &&
+	       view_get_stated_integer(v, view_replica_key(topic, partition, member), "old_logs", 0);
+}
+
+bool view_has_lost_records(const struct cluster_view *v, struct str topic, uint32_t partition)
+{
+	struct str lost_on;
+	return fsm_get_loss(v->txn, topic, partition, &lost_on) || is_stated_loss(v, topic, partition, STR_LIT(""));
+}
+
+bool view_may_have_old_log(const struct cluster_view *v, struct str topic, uint32_t partition, struct str member)
+{
+	return fsm_may_have_old_log(v->txn, topic, partition, member) || is_stated_loss(v, topic, partition, member);
+}
+
 const char *view_check_target(const struct cluster_view *v, struct str topic, uint32_t partition, struct str member,
                               bool is_urgent)
 {
-	struct str lost_on;
 	if (fsm_recovery_protects_log(v->txn, topic, partition, member))
 		return fsm_refusal_word(FSM_RECOVERY_HOLD);
-	if (!fsm_get_loss(v->txn, topic, partition, &lost_on))
+	if (!view_has_lost_records(v, topic, partition))
 		return NULL;
-	return is_urgent && !fsm_may_have_old_log(v->txn, topic, partition, member) ? NULL : "records_lost";
+	return is_urgent && !view_may_have_old_log(v, topic, partition, member) ? NULL : "records_lost";
 }
 
 bool view_protects_logs(const struct cluster_view *v)
 {
 	struct fsm_recovery hold;
-	return !v->scope && (fsm_get_recovery(v->txn, &hold) != 0 || hold.index || fsm_has_losses(v->txn));
+	return !v->scope &&
+	       (fsm_get_recovery(v->txn, &hold) != 0 || hold.index || v->has_stated_losses || fsm_has_losses(v->txn));
 }
 
 struct fsm_report_key view_replica_key(struct str topic, uint32_t partition, struct str id)
 {
 	return (struct fsm_report_key){ FSM_REPORT_REPLICA, partition, fsm_topic_key_of(topic, id) };
+}
+
+uint64_t view_first_epoch(const struct cluster_view *v, struct str topic, uint32_t partition)
+{
+	if (!v->has_stated_values)
+		return 1;
+	return (uint64_t)view_get_stated_integer(v, view_replica_key(topic, partition, STR_LIT("")), "first_epoch", 1);
 }
 
 /* Returns true if a spec names the best replica. A spec's facts hold until the partition's first election. */
@@ -82,7 +107,9 @@ static bool fill_reported(const struct cluster_view *v, struct str topic, struct
 		fsm_progress_fill(v->log_ends, v->term, topic_id, partition, set);
 		return false;
 	}
-	for (size_t i = 0; i < set->count && set->epoch == 1; i++) {
+	if (set->epoch != view_first_epoch(v, topic, partition))
+		return false;
+	for (size_t i = 0; i < set->count; i++) {
 		struct fsm_replica *r = &set->items[i], given;
 		if (fsm_reports_get(v->reports, view_replica_key(topic, partition, r->id), &given, v->reports_ms) < 0 ||
 		    given.in_sync != r->in_sync || given.coming != r->coming)

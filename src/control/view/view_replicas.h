@@ -9,6 +9,9 @@
 /* A spec or a recorded decision states the reported facts directly, since its cluster has no brokers. */
 struct fsm_report_key view_replica_key(struct str topic, uint32_t partition, struct str id);
 
+/* The epoch in which a test cluster has stored a described partition. It is 1 on a server. */
+uint64_t view_first_epoch(const struct cluster_view *v, struct str topic, uint32_t partition);
+
 struct member_timing view_timing(const struct cluster_view *v);
 /* Is the member serving, and was it heard within failover_after_s? */
 bool view_member_is_live(const struct cluster_view *v, struct str id);
@@ -28,6 +31,9 @@ const char *view_check_restore(const struct cluster_view *v);
  * repair, a drain or its pool, which `is_urgent` stands for. */
 const char *view_check_target(const struct cluster_view *v, struct str topic, uint32_t partition, struct str member,
                               bool is_urgent);
+/* The facts of fsm/serving/losses.h, which a test cluster has from its description. */
+bool view_has_lost_records(const struct cluster_view *v, struct str topic, uint32_t partition);
+bool view_may_have_old_log(const struct cluster_view *v, struct str topic, uint32_t partition, struct str member);
 /* Can view_check_target refuse anything? */
 bool view_protects_logs(const struct cluster_view *v);
 
@@ -40,6 +46,11 @@ MUST_CHECK int view_get_replicas(const struct cluster_view *v, struct str topic,
 /* The input of fsm_check_candidate and fsm_plan_election for a policy's choice. It borrows `p`. */
 struct fsm_election view_election(const struct cluster_view *v, enum fsm_election_cause cause,
                                   const struct fsm_partition *p, struct str candidate);
+/* view_stalled.c: for how long the replica has been out of sync without progress. It does not read the items of
+ * `p->set`. */
+uint64_t view_stalled_ms(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r);
+/* The same by a test cluster's description, whether or not the replica could advance. */
+uint64_t view_stated_stall_ms(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r);
 /* view_topics.c: push the result of view_get_partition as cluster:assignment returns it. */
 LUA_JUMPS void view_push_partition(lua_State *L, const struct cluster_view *v, const struct fsm_partition *p);
 

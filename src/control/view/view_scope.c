@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "control/view/view_replicas.h"
+#include "control/view/view_show.h"
 #include "fsm/workers/returns.h"
 #include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
@@ -175,6 +176,14 @@ bool view_worker_is_late(const struct cluster_view *v, struct str id)
 	return cluster_view_watched_silence(v, id) * 1000 >= (double)worker_timing_of(view_timing(v)).late_ms;
 }
 
+/* A test cluster has no failed shards. Its description says which workers are avoided, for as long as a failure counts.
+ */
+static bool is_stated_as(const struct cluster_view *v, struct str id, const char *avoided)
+{
+	return (int64_t)v->steady_ms <
+	       view_get_stated_integer(v, fsm_member_key(FSM_REPORT_STATED, id), avoided, INT64_MIN);
+}
+
 /* Suspects do not count towards a majority: a crash loop or a bad release can leave any number of them. Nor do
  * workers that are not ready. The rebalance takes no shard from an avoided worker, so a new one beside a single blamed
  * worker would pass for a spare, and its release would go untested. */
@@ -186,6 +195,8 @@ static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 		struct view_worker *w = &s->standing[i];
 		w->receives = m->alive && (m->placeable || m->last_resort) && !m->draining;
 		w->is_suspect |= m->last_resort || fsm_worker_awaits_predecessor(v->txn, m->id);
+		w->is_suspect |= is_stated_as(v, m->id, "suspect");
+		w->is_blamed |= is_stated_as(v, m->id, "failing");
 		w->is_late = view_worker_is_late(v, m->id);
 		const bool is_unready =
 		    m->worker.readiness == FSM_WORKER_WAITING || m->worker.readiness == FSM_WORKER_FAILING;

@@ -5,6 +5,7 @@
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_replicas.h"
+#include "control/view/view_show.h"
 #include "fsm/partitions/progress.h"
 #include "fsm/partitions/redundancy.h"
 #include "fsm/serving/blame.h"
@@ -37,8 +38,33 @@ static bool can_advance(const struct cluster_view *v, const struct fsm_partition
 	       !is_disputed(v, p, m);
 }
 
-static uint64_t stalled_ms(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r)
+/* A test cluster's replica stays stalled until its partition's first election, or until its member recovers. */
+uint64_t view_stated_stall_ms(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r)
 {
+	const struct fsm_report_key key = view_replica_key(p->at.topic, (uint32_t)p->at.partition, r->id);
+	const int64_t since_ms = view_get_stated_integer(v, key, "stalled_s", INT64_MAX);
+	const int64_t recovered_ms =
+	    view_get_stated_integer(v, fsm_member_key(FSM_REPORT_STATED, r->id), "recovered", INT64_MIN);
+	if (since_ms == INT64_MAX || recovered_ms >= since_ms || p->set.epoch != 1)
+		return 0;
+	return (uint64_t)((int64_t)v->steady_ms - since_ms);
+}
+
+uint64_t view_stalled_ms(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r)
+{
+	if (r->in_sync || r->coming)
+		return 0;
+	const struct fsm_progress_replica key = { p->at.topic_id, r->id, (uint32_t)p->at.partition, p->set.epoch };
+	const uint64_t ms = v->log_ends ? fsm_progress_peek_idle_ms(v->log_ends, v->term, &key, clock_mono_ms())
+	                                : view_stated_stall_ms(v, p, r);
+	return ms > 0 && can_advance(v, p, r) ? ms : 0;
+}
+
+/* Only a policy's search runs the leader's timers, so that taking a copy changes nothing. */
+static uint64_t time_stall(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r)
+{
+	if (!v->log_ends || r->in_sync || r->coming)
+		return view_stalled_ms(v, p, r);
 	const struct fsm_progress_replica key = { p->at.topic_id, r->id, (uint32_t)p->at.partition, p->set.epoch };
 	return fsm_progress_idle_ms(v->log_ends, v->term, &key, can_advance(v, p, r), clock_mono_ms());
 }
@@ -52,7 +78,7 @@ static LUA_JUMPS void add_stalled(lua_State *L, const struct cluster_view *v, co
 	view_check_read(L, rc);
 	for (size_t i = 0; rc == 0 && i < p.set.count; i++) {
 		const struct fsm_replica *r = &p.set.items[i];
-		const uint64_t ms = r->in_sync || r->coming ? 0 : stalled_ms(v, &p, r);
+		const uint64_t ms = time_stall(v, &p, r);
 		if (ms == 0 || (double)ms < seconds * 1000)
 			continue;
 		lua_createtable(L, 0, 4);
@@ -72,9 +98,10 @@ LUA_JUMPS int view_stalled(lua_State *L)
 	struct fsm_place at;
 	lua_newtable(L);
 	sandbox_mark_array(L, -1);
-	if (!v->log_ends || !fsm_health_is_indexed(v->txn, FSM_HEALTH_UNDER_REPLICATED))
+	if ((!v->log_ends && !v->has_stated_stalls) || !fsm_health_is_indexed(v->txn, FSM_HEALTH_UNDER_REPLICATED))
 		return 1;
-	cursor = fsm_progress_swap_cursor(v->log_ends, cursor);
+	if (v->log_ends)
+		cursor = fsm_progress_swap_cursor(v->log_ends, cursor);
 	for (size_t n = 0; n < PARTITIONS_PER_CALL; n++) {
 		const struct fsm_place after = { .topic = str_of(cursor.topic), .partition = cursor.partition };
 		const int rc = fsm_health_next(v->txn, v->members, FSM_HEALTH_UNDER_REPLICATED,
@@ -87,6 +114,7 @@ LUA_JUMPS int view_stalled(lua_State *L)
 		view_charge(v, L, VIEW_LOOKUP_WORK);
 		add_stalled(L, v, &at, seconds);
 	}
-	(void)fsm_progress_swap_cursor(v->log_ends, cursor);
+	if (v->log_ends)
+		(void)fsm_progress_swap_cursor(v->log_ends, cursor);
 	return 1;
 }

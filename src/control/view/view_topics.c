@@ -4,11 +4,11 @@
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_choices.h"
-#include "control/view/view_faults.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
 #include "control/view/view_replicas.h"
 #include "control/view/view_scope.h"
+#include "control/view/view_show.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/records.h"
@@ -25,7 +25,8 @@ static LUA_JUMPS void push_topic(lua_State *L, const struct cluster_view *v, con
 {
 	view_charge(v, L, VIEW_LOOKUP_WORK + (t->record.len + t->tail.len) / 8);
 	lua_push_json(L, fsm_topic_json(t, v->scratch));
-	lua_set_integer(L, "schema_version", t->schema_version);
+	view_show_fields(&(struct view_out){ VIEW_IN_RECORD, .L = L }, VIEW_TOPIC,
+	                 &(struct view_subject){ v, .topic = t });
 	if (lua_getfield(L, -1, "labels") == LUA_TNIL) {
 		lua_newtable(L);
 		lua_setfield(L, -3, "labels");
@@ -95,76 +96,12 @@ static LUA_JUMPS int view_topics(lua_State *L)
 	return 1;
 }
 
-static const char *partition_state(const struct cluster_view *v, const struct fsm_owner *o)
-{
-	const struct fsm_member *m = fsm_members_find(v->members, o->owner);
-	return fsm_assignment_state(o, m && m->alive);
-}
-
-static LUA_JUMPS void set_fault(lua_State *L, const struct cluster_view *v, const struct view_partition *at,
-                                struct str id)
-{
-	struct view_fault fault;
-	view_replica_fault(v, at->topic, at->partition, at->owner.owner, &at->set, id, &fault);
-	view_set_fault(L, &fault);
-}
-
-static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, const struct view_partition *at)
-{
-	const struct fsm_replicas *set = &at->set;
-	if (set->count == 0)
-		return;
-	view_charge(v, L, VIEW_LOOKUP_WORK);
-	lua_set_integer(L, "leader_epoch", (int64_t)set->epoch);
-	lua_createtable(L, (int)set->count, 0);
-	for (size_t i = 0; i < set->count; i++) {
-		lua_createtable(L, 0, 2);
-		lua_set_str(L, "id", set->items[i].id);
-		lua_set_bool(L, "in_sync", set->items[i].in_sync);
-		if (set->items[i].replaces.len > 0)
-			lua_set_str(L, "replaces", set->items[i].replaces);
-		if (set->items[i].coming)
-			lua_set_bool(L, "coming", true);
-		if (set->items[i].eligible)
-			lua_set_bool(L, "eligible", true);
-		if (set->items[i].lagging)
-			lua_set_bool(L, "lagging", true);
-		if (set->items[i].best)
-			lua_set_bool(L, "best", true);
-		if (set->items[i].leo.set)
-			lua_set_integer(L, "leo", (int64_t)set->items[i].leo.value);
-		if (set->items[i].last_epoch.set)
-			lua_set_integer(L, "last_epoch", (int64_t)set->items[i].last_epoch.value);
-		set_fault(L, v, at, set->items[i].id);
-		lua_rawseti(L, -2, (lua_Integer)i + 1);
-	}
-	sandbox_mark_array(L, -1);
-	lua_setfield(L, -2, "replicas");
-}
-
 static LUA_JUMPS void push_partition(lua_State *L, const struct cluster_view *v, struct str topic_id,
                                      const struct view_partition *at)
 {
-	const struct fsm_owner o = at->owner;
 	view_charge(v, L, VIEW_LOOKUP_WORK);
 	lua_createtable(L, 0, at->set.count ? 16 : 8);
-	lua_set_str(L, "topic", at->topic);
-	lua_set_str(L, "topic_id", topic_id);
-	lua_set_integer(L, "partition", at->partition);
-	lua_set_str(L, "state", str_of(partition_state(v, &o)));
-	lua_set_str(L, "owner_id", o.owner);
-	if (o.owner.len > 0)
-		lua_set_str(L, "leader", o.owner);
-	lua_set_integer(L, "version", (int64_t)o.version);
-	if (o.target.len > 0) {
-		lua_set_str(L, "target_id", o.target);
-		lua_set_integer(L, "move_id", (int64_t)o.move_id);
-	}
-	if (o.pinned)
-		lua_set_bool(L, "pinned", true);
-	set_fault(L, v, at, o.owner);
-	set_replicas(L, v, at);
-	view_set_partition_load(L, v, at);
+	view_show_assignment(&(struct view_out){ VIEW_IN_RECORD, .L = L }, v, topic_id, at);
 }
 
 static LUA_JUMPS void push_assignment(lua_State *L, const struct cluster_view *v, const struct fsm_topic *t,

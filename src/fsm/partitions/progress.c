@@ -196,6 +196,19 @@ uint64_t fsm_progress_idle_ms(struct fsm_progress *l, raft_term term, const stru
 	return idle_ms;
 }
 
+uint64_t fsm_progress_peek_idle_ms(struct fsm_progress *l, raft_term term, const struct fsm_progress_replica *r,
+                                   uint64_t now_ms)
+{
+	const uint64_t key = key_of(r->topic_id, r->partition, r->id);
+
+	pthread_mutex_lock(&l->lock);
+	const struct slot *s = key && l->sets && term == l->term ? find(l, key) : NULL;
+	uint64_t since_ms = s && s->epoch == r->epoch ? s->idle_since_ms : 0;
+
+	pthread_mutex_unlock(&l->lock);
+	return run_timer(&since_ms, true, now_ms);
+}
+
 struct fsm_bookmark fsm_progress_swap_cursor(struct fsm_progress *l, struct fsm_bookmark next)
 {
 	pthread_mutex_lock(&l->lock);

@@ -36,6 +36,9 @@ struct fsm_progress_replica {
  * A report of progress restarts it, and so does a call without `can_advance`. */
 uint64_t fsm_progress_idle_ms(struct fsm_progress *l, raft_term term, const struct fsm_progress_replica *r,
                               bool can_advance, uint64_t now_ms);
+/* The same without starting or restarting the timer. */
+uint64_t fsm_progress_peek_idle_ms(struct fsm_progress *l, raft_term term, const struct fsm_progress_replica *r,
+                                   uint64_t now_ms);
 
 /* Where the search for idle replicas continues. An empty topic is the start. */
 struct fsm_bookmark fsm_progress_swap_cursor(struct fsm_progress *l, struct fsm_bookmark next);

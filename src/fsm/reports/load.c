@@ -238,6 +238,19 @@ int fsm_load_note_missed_move(struct fsm_reports *r, struct fsm_report_key key, 
 	return rc;
 }
 
+void fsm_load_set_disk(struct fsm_reports *r, struct str member, const struct fsm_disk *disk, int64_t now_s)
+{
+	struct ledger l = { .disk = *disk, .minute = now_s / 60, .arrived_s = now_s };
+	l.departed[(uint64_t)l.minute % KEEP_MINUTES] = disk->freeing;
+	(void)fsm_reports_put(r, fsm_member_key(FSM_REPORT_DISK, member), &l, sizeof(l), 0);
+}
+
+void fsm_load_set_mean(struct fsm_stat *s, double mean)
+{
+	s->mean = mean;
+	s->samples = WINDOW - 1;
+}
+
 struct fsm_disk fsm_load_disk(struct fsm_reports *r, struct str member, int64_t now_s)
 {
 	struct ledger l;

@@ -37,6 +37,9 @@ void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partitio
  * The history does not name the target, so a recent move counts as doubtful on every replica. */
 MUST_CHECK int fsm_load_note_missed_move(struct fsm_reports *r, struct fsm_report_key key, struct store_txn *txn,
                                          struct str topic, struct str owner, int64_t moved_s, int64_t now_s);
+/* For the test kit: replace a member's ledger, and give a number the mean of a full series of reports. */
+void fsm_load_set_disk(struct fsm_reports *r, struct str member, const struct fsm_disk *disk, int64_t now_s);
+void fsm_load_set_mean(struct fsm_stat *s, double mean);
 struct fsm_disk fsm_load_disk(struct fsm_reports *r, struct str member, int64_t now_s); /* `r` may be NULL */
 
 #endif /* FSM_REPORTS_LOAD_H */

@@ -35,6 +35,7 @@ enum fsm_report_kind {
 	FSM_REPORT_ACCUSATIONS,
 	FSM_REPORT_FORMER_OWNER,
 	FSM_REPORT_LAST_OWNER,
+	FSM_REPORT_STATED,
 };
 
 struct fsm_report_key {

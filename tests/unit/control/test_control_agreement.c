@@ -1,4 +1,5 @@
-/* The test kit and the controllers agree. This file exposes a control plane to agreement.lua, which has the cases. */
+/* The test kit and the controllers agree. This file exposes a control plane to agreement.lua and copy.lua, which
+ * have the cases. */
 #include "tests/support/control_world.h"
 
 #include <lauxlib.h>
@@ -7,10 +8,13 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "control/control_internal.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec.h"
 #include "control/testkit/spec_internal.h"
+#include "fsm/formats.h"
+#include "fsm/reports/load.h"
 
 /* Heartbeat ages follow the test's clock. */
 int clock_gettime(clockid_t id, struct timespec *t)
@@ -95,6 +99,49 @@ static int inspect(lua_State *L)
 	return rc == LUA_OK ? 1 : lua_error(L);
 }
 
+static int migrate(lua_State *L)
+{
+	(void)L;
+	assert_int_equal(apply_command((enum command_type)fsm_formats[FSM_FORMAT_NEWEST].migrate_type,
+	                               &(struct cmd_migrate){ 1024 }),
+	                 0);
+	return 0;
+}
+
+static int unix_time(lua_State *L)
+{
+	lua_pushinteger(L, (lua_Integer)(clock_wall_ms() / 1000));
+	return 1;
+}
+
+static int feature(lua_State *L)
+{
+	const struct str name = str_of(luaL_checkstring(L, 1));
+	lua_pushinteger(L, broker_features_parse(&(struct str_list){ &name, 1 }));
+	return 1;
+}
+
+/* report(member, stats), or report(topic, stats, partition) for a topic with the id 1111111111111111 */
+static int report(lua_State *L)
+{
+	const struct str name = str_of(luaL_checkstring(L, 1));
+	struct fsm_report_key key = fsm_member_key(FSM_REPORT_MEMBER_STATS, name);
+	struct lane *lane = &control->failover.lane;
+	struct buf json = { 0 };
+	struct fsm_stats stats;
+	if (lua_isinteger(L, 3))
+		key = (struct fsm_report_key){ FSM_REPORT_PARTITION_STATS, (uint32_t)lua_tointeger(L, 3),
+			                       fsm_topic_key_of(name, STR_LIT("1111111111111111")) };
+	lua_write_json(L, 2, &(struct json_writer){ .out = &json });
+	assert_null(fsm_stats_parse(str_of(buf_cstr(&json)), &stats));
+	buf_fini(&json);
+	assert_true(lane_open_view(lane, now));
+	(void)fsm_load_report(lane->lv.view.reports, key, &stats, lane->lv.view.reports_ms,
+	                      (int64_t)lane->lv.view.now_s);
+	lane_close_view(lane);
+	return 0;
+}
+
 /* create(json): the response's error code. */
 static int create_topic(lua_State *L)
 {
@@ -140,23 +187,35 @@ static int fault(lua_State *L)
 	return 1;
 }
 
-static void run_cases(void **state, const char *name)
+static void run_file(void **state, const char *path, const char *name)
 {
 	static const luaL_Reg functions[] = {
 		{ "reset", reset },     { "apply", apply },         { "advance", advance },
 		{ "inspect", inspect }, { "create", create_topic }, { "decisions", decisions },
-		{ "fault", fault },     { "hold_back", hold_back }, { NULL, NULL },
+		{ "fault", fault },     { "hold_back", hold_back }, { "migrate", migrate },
+		{ "time", unix_time },  { "feature", feature },     { "report", report },
+		{ NULL, NULL },
 	};
 	lua_State *L = luaL_newstate();
 	fixture = state;
 	luaL_openlibs(L);
 	luaL_requiref(L, "veena.spec", luaopen_veena_spec, 0);
-	assert_int_equal(luaL_loadfile(L, "tests/unit/control/agreement.lua"), LUA_OK);
+	assert_int_equal(luaL_loadfile(L, path), LUA_OK);
 	luaL_newlib(L, functions);
 	lua_pushstring(L, name);
 	if (lua_pcall(L, 2, 0, 0) != LUA_OK)
 		fail_msg("%s", luaL_tolstring(L, -1, NULL));
 	lua_close(L);
+}
+
+static void run_cases(void **state, const char *name)
+{
+	run_file(state, "tests/unit/control/agreement.lua", name);
+}
+
+static void test_copy_reads_like_the_live_view(void **state)
+{
+	run_file(state, "tests/unit/control/copy.lua", "");
 }
 
 static void test_kit_and_controllers_agree(void **state)
@@ -182,9 +241,8 @@ static void test_kit_evicts_like_the_controller(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		TEST(test_kit_and_controllers_agree),
-		TEST(test_fallback_keeps_parameters),
-		TEST(test_scan_waits_for_one_budget),
+		TEST(test_kit_and_controllers_agree),      TEST(test_copy_reads_like_the_live_view),
+		TEST(test_fallback_keeps_parameters),      TEST(test_scan_waits_for_one_budget),
 		TEST(test_kit_evicts_like_the_controller),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,6 +9,7 @@ local sides = require "cluster.differential.sides"
 local CLUSTER = { nodes = 1, alone = true, flags = { "--own-partitions", "off" } }
 local QUIET_MS = 1500 -- A cluster is at rest once nothing has changed for this long, and no move is in flight.
 local PATIENCE_MS = 25000 -- for agreement. The server's rebalance notices the passing of time only every 10 s.
+local CLOCK_SLACK_S = 0.1
 local TIE_BREAKS = 60 -- that the kit tries. An idle machine gets through these within PATIENCE_MS.
 
 local function has_moves(state)
@@ -38,8 +39,22 @@ local function find_differences(drawn, live, live_state, kit)
 	return lines, moved[1] ~= nil
 end
 
+-- The kit gets the whole seconds that pass while the server runs, so its clock can be behind, but never ahead. Returns
+-- a function that describes the difference, if there is one.
+local function watch_clock(live, kit)
+	local live_began, kit_began = live:describe().now, kit.timeline.cluster.now
+	return function(given_s)
+		local kit_s, live_s = kit.timeline.cluster.now - kit_began, live:describe().now - live_began
+		if kit_s > live_s + CLOCK_SLACK_S or kit_s < given_s - CLOCK_SLACK_S then
+			return ("clock: the cluster has run for %.1f s, the kit for %.1f s"):format(live_s, kit_s)
+		end
+	end
+end
+
 -- Runs all sides on the same clock until the server is at rest and the first kit agrees with it. Returns its state.
 local function await_agreement(drawn, live, kits, least_ms, step)
+	local clocks = {}
+	for i, kit in ipairs(kits) do clocks[i] = watch_clock(live, kit) end
 	local began_ms = harness.proc.now_ms()
 	local kit_ms, changed_ms, last, lines, tie_breaks = began_ms, began_ms, {}, {}, 0
 	repeat
@@ -49,6 +64,10 @@ local function await_agreement(drawn, live, kits, least_ms, step)
 		local seconds = (now_ms - kit_ms) // 1000
 		for _, kit in ipairs(seconds > 0 and kits or {}) do kit:advance(seconds) end
 		kit_ms = kit_ms + seconds * 1000
+		for i, kit in ipairs(seconds > 0 and kits or {}) do
+			kit.clock_difference = kit.clock_difference or clocks[i]((kit_ms - began_ms) // 1000)
+		end
+		assert(not kits[1].clock_difference, kits[1].clock_difference)
 		local _, assignments = outcome.of(state)
 		if has_moves(state) or outcome.compare(assignments, last)[1] then changed_ms = now_ms end
 		last = assignments
@@ -86,6 +105,7 @@ local function play(c, drawn, plant)
 		if not planted[1] then break end
 		kits[2]:break_ties_again(live)
 	end
+	table.insert(planted, plant and kits[2].clock_difference or "")
 	return table.concat(planted, "\n")
 end
 
@@ -115,6 +135,15 @@ describe("the comparison notices a kit that", function()
 		{ policy = "built-in", has_features = false, events = { { name = "silence", id = "b2" } } },
 		{ register_members = function() return function() end end },
 		"in%-sync replicas of b2")
+
+	case("runs its clock at double speed", { policy = "built-in", events = {} }, {
+		tick = function(tick)
+			return function(cluster, change)
+				change.seconds = change.seconds and 2 * change.seconds
+				return tick(cluster, change)
+			end
+		end,
+	}, "clock: the cluster has run for")
 
 	case("takes a crash for a clean restart", { policy = "crashed", events = { { name = "crash", id = "b2" } } }, {
 		tick = function(tick)

@@ -1,0 +1,141 @@
+/* Read a described record by the table of model/view_fields.h: validate its fields, and keep the stated ones. */
+#include <lauxlib.h>
+#include <stdio.h>
+
+#include "control/sandbox/lua_value.h"
+#include "control/testkit/spec_internal.h"
+#include "control/view/view_show.h"
+
+static LUA_JUMPS bool is_list_of_texts(lua_State *L)
+{
+	bool is_valid = lua_istable(L, -1);
+	for (lua_Integer i = 1; is_valid && i <= (lua_Integer)lua_rawlen(L, -1); i++) {
+		lua_rawgeti(L, -1, i);
+		is_valid = lua_isstring(L, -1);
+		lua_pop(L, 1);
+	}
+	return is_valid;
+}
+
+static LUA_JUMPS bool is_list(lua_State *L)
+{
+	if (!lua_istable(L, -1))
+		return false;
+	if (lua_rawlen(L, -1) > 0)
+		return true;
+	lua_pushnil(L);
+	if (!lua_next(L, -2))
+		return true;
+	lua_pop(L, 2);
+	return false;
+}
+
+/* Returns what the value on top should have been, or NULL. */
+static LUA_JUMPS const char *find_expected(lua_State *L, enum view_field_type type)
+{
+	int is_integer;
+	(void)lua_tointegerx(L, -1, &is_integer);
+	switch (type) {
+	case VIEW_TYPE_ANY: return NULL;
+	case VIEW_TYPE_INTEGER: return is_integer ? NULL : "an integer";
+	case VIEW_TYPE_NUMBER: return lua_isnumber(L, -1) ? NULL : "a number";
+	case VIEW_TYPE_TEXT: return lua_isstring(L, -1) ? NULL : "a string";
+	case VIEW_TYPE_TEXTS: return is_list_of_texts(L) ? NULL : "a list of strings";
+	case VIEW_TYPE_TABLE:
+	case VIEW_TYPE_MAP: return lua_istable(L, -1) ? NULL : "a table";
+	case VIEW_TYPE_LIST: return is_list(L) ? NULL : "a list";
+	}
+	return NULL;
+}
+
+void spec_check_type(lua_State *L, int table, const char *title, const char *name, enum view_field_type type)
+{
+	const char *expected = lua_getfield(L, table, name) == LUA_TNIL ? NULL : find_expected(L, type);
+	const bool is_ignored = type == VIEW_TYPE_MAP || type == VIEW_TYPE_LIST;
+	if (expected && !is_ignored)
+		luaL_error(L, "`%s` of %s must be %s", name, title, expected);
+	if (expected && lua_toboolean(L, -1))
+		fprintf(stderr, "warning: `%s` of %s must be %s, so it is ignored\n", name, title, expected);
+	lua_pop(L, 1);
+}
+
+void spec_check_types(lua_State *L, int table, enum view_record record)
+{
+	const struct view_fields *all = &view_fields[record];
+	table = lua_absindex(L, table);
+	for (const struct view_field *f = all->items; f < all->items + all->count; f++) {
+		if (f->type != VIEW_TYPE_ANY)
+			spec_check_type(L, table, all->title, f->name, f->type);
+	}
+}
+
+void spec_check_names(lua_State *L, const struct spec_cluster *c, int table, enum view_record record)
+{
+	table = lua_absindex(L, table);
+	if (c->ignore_unknown)
+		return;
+	for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1)) {
+		const bool is_text = lua_type(L, -2) == LUA_TSTRING;
+		const char *key = is_text ? lua_tostring(L, -2) : luaL_typename(L, -2);
+		if (!is_text || !view_field_find(record, str_of(key)))
+			luaL_error(L, "%s has no field '%s'", view_fields[record].title, key);
+	}
+}
+
+void spec_split_fields(lua_State *L, enum view_record record)
+{
+	const struct view_fields *all = &view_fields[record];
+	const int from = lua_gettop(L);
+	lua_newtable(L);
+	for (const struct view_field *f = all->items; f < all->items + all->count; f++) {
+		if (f->kit == VIEW_KIT_STORED)
+			continue;
+		if (lua_getfield(L, from, f->name) == LUA_TNIL) {
+			lua_pop(L, 1);
+			continue;
+		}
+		if (f->type != VIEW_TYPE_ANY)
+			spec_check_type(L, from, all->title, f->name, f->type);
+		lua_setfield(L, -2, f->name);
+		lua_pushnil(L);
+		lua_setfield(L, from, f->name);
+	}
+}
+
+void spec_state_value(lua_State *L, struct spec_cluster *c, struct fsm_report_key subject, const char *name,
+                      const char *text)
+{
+	const size_t size = text ? strlen(text) + 1 : 0;
+	if (size > VIEW_STATED_MAX)
+		luaL_error(L, "`%s` is too long", name);
+	c->view.has_stated_values |= text != NULL;
+	(void)fsm_reports_put(c->view.reports, view_stated_key(subject, name), text ? text : "", size,
+	                      c->view.reports_ms);
+}
+
+void spec_state_integer(lua_State *L, struct spec_cluster *c, struct fsm_report_key subject, const char *name,
+                        int64_t value)
+{
+	char text[24];
+	snprintf(text, sizeof(text), "%lld", (long long)value);
+	spec_state_value(L, c, subject, name, text);
+}
+
+void spec_read_stated(lua_State *L, struct spec_cluster *c, int table, enum view_record record,
+                      struct fsm_report_key subject)
+{
+	const struct view_fields *all = &view_fields[record];
+	for (const struct view_field *f = all->items; f < all->items + all->count; f++) {
+		if (f->kit != VIEW_KIT_STATED)
+			continue;
+		const bool is_given = lua_getfield(L, table, f->name) != LUA_TNIL;
+		if (is_given && f->type == VIEW_TYPE_INTEGER) {
+			spec_state_integer(L, c, subject, f->name, lua_tointeger(L, -1));
+		} else if (is_given) {
+			buf_clear(&c->json);
+			lua_write_json(L, lua_gettop(L), &(struct json_writer){ .out = &c->json });
+			spec_state_value(L, c, subject, f->name, buf_cstr(&c->json));
+		}
+		lua_pop(L, 1);
+	}
+}

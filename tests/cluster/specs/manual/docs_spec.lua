@@ -63,6 +63,10 @@ end
 
 local function use_hosts(c)
 	run(c, { command = terminal.USE_HOSTS })
+	-- At the real cost, a busy machine may not verify a password before the login times out.
+	if harness.CHEAP_HASHES then
+		run(c, { command = ('export HOSTS_PRELOAD="$(cd "$CHECKOUT" && realpath %s)"'):format(harness.CHEAP_HASHES) })
+	end
 	return setmetatable({}, { __close = function(_, failure)
 		execute(c, 'kill $(cat brokers.pid) || true; for n in n1 n2 n3 n4; do ssh $n systemctl stop veenad@$n; done')
 		if failure then os.execute(("tail -n 20 %s/hosts/*/*.log >&2"):format(c.dir)) end

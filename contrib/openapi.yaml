@@ -4277,6 +4277,7 @@ components:
     decision:
       type: object
       properties:
+        summary: { type: string }
         at: { type: integer, format: int64, minimum: 0 }
         duration_ms: { type: number }
         has_view: { type: boolean }
@@ -5770,6 +5771,7 @@ components:
     policy_trial:
       type: object
       properties:
+        summary: { type: string }
         defaults: { type: object, additionalProperties: {} }
         fault_trial: { $ref: "#/components/schemas/fault_trial" }
         file_modules: { type: object, additionalProperties: { type: string } }
@@ -5840,6 +5842,11 @@ components:
           description: "The number of partitions or shards that break the rule"
           format: int64
           minimum: 0
+        count_now:
+          type: integer
+          description: "The same number as `count`, before the change"
+          format: int64
+          minimum: 0
         example: { type: string, description: "One of them" }
         expected: { type: string, description: "The name that was probably meant" }
         file: { type: string, description: "The policy or module that requires it" }
@@ -5850,8 +5857,11 @@ components:
         message: { type: string, description: "The warning as a sentence, whose wording can change" }
         module: { type: string, description: "The private module" }
         problem: { type: string, description: "Their error" }
+        property: { type: string, description: "The checked property that is violated" }
         reason: { type: string, description: "The placement policy's reason for placing nothing" }
+        refusal: { type: string, description: "The code with which the core refuses the placements" }
         rule: { type: string, description: "The rule that it is about" }
+        seed: { type: integer, description: "The seed of the random cluster that shows it", format: int64 }
         topic: { type: string, description: "A topic of the workers on which the rules fail" }
       required: [code, message]
     progress_event:

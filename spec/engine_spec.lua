@@ -113,19 +113,26 @@ describe("an edited policy", function()
     ["plan.slots = math.min(plan.slots, 1)"] = 1,
     ["plan.options.cooldown_s = 1 << 40"] = 0,
     ["plan.is_over = true"] = 0,
+    ["plan.is_over = true plan:repair_and_drain() plan.is_over = nil"] = 6,
+    ["plan.frozen = true plan:repair_and_drain() plan.frozen = nil"] = 6,
+    ["plan.improve = function() end"] = 0,
+    ["plan.options.frozen = true"] = 0,
+    ["plan.frozen = require('lib.balance_model').count(plan, plan.by_id.a, 't') == 18"] = 0,
     ["plan.frozen = plan:count(plan.by_id.a, 't') == 18"] = 0,
   } do
     it("can still steer the rebalance: " .. line, function()
-      local layout = layout_with "accepts = function(plan) return not plan.frozen end"
+      local layout = layout_with [[prepare = function(plan) return plan.options end,
+        accepts = function(plan) return not (plan.frozen or plan.options.frozen) end]]
       local policy = edited("rebalance", "  plan:repair_and_drain()", line)
       assert.equal(moves, #veena.try(policy, c, { layout = layout }).intents)
     end)
   end
 
-  it("can still count replicas in a placement under a layout with hooks", function()
+  it("can still count replicas in a placement, and share values with the hooks", function()
     local policy = edited("placement", "  local owners, reason =",
-      "assert(plan:count(plan.brokers[1], 't') == 18) table.remove(candidates, 1)")
-    local layout = layout_with "forbids = function(plan, _, m) return plan.new_topic.name == 'u' and m.id == 'c' end"
+      "assert(plan:count(plan.brokers[1], 't') == 18) table.remove(candidates, 1) plan.avoid = plan.retired")
+    local layout = layout_with [[prepare = function(plan) plan.retired = "c" end,
+      forbids = function(plan, _, m) return plan.new_topic.name == "u" and m.id == plan.avoid end]]
     local r = veena.try(policy, c:with{ topics = { { name = "u", partitions = 2 } } }, { topic = "u", layout = layout })
     assert.same({ "b", "b" }, { r.intents[1].to, r.intents[2].to })
   end)

@@ -166,7 +166,8 @@ $(OLD_DIR)/%/build/veenad:
 	$(Q)$(MAKE) -C $(OLD_DIR)/$* B=build VARIANT=release COMMIT=$* CC=$(call quote,$(CC)) WARNINGS=-w \
 		CFLAGS_release='-g0 $(OLD_FLAGS)' LDFLAGS_release='$(OLD_FLAGS)' \
 		PKG_INCLUDES='$(PKG_INCLUDES)' LIBS_net='$(LIBS_net)' \
-		LIBS_model='$(LIBS_codec) $(LIBS_model)' build/veena build/veenad >$(OLD_DIR)/$*.log
+		LIBS_model='$(LIBS_codec) $(LIBS_model)' build/veena build/veenad \
+		$$(grep -q "^PROGRAMS.*/spec.so" $(OLD_DIR)/$*/Makefile && echo build/lib/veena/spec.so) >$(OLD_DIR)/$*.log
 
 # $1: the variant of the daemon. What several threads share is looked at by the thread sanitizer.
 # $2, optional: the tree of another release than the newest.

@@ -8,6 +8,7 @@ local http = require "veena.http"
 local json = require "veena.json"
 local literal = require "veena.literal"
 local output = require "veena.output"
+local results = require "veena.commands.policy_results"
 local spec = require "veena.spec"
 local term = require "veena.term"
 local terminal = require "veena.terminal"
@@ -52,7 +53,7 @@ local function show_check(r, call)
       f.message:gsub("[^\n]+", output.clean), table.concat(call.args, " "), f.seed,
       (call.options.all or call.options.property or call.options.strict) and " --property " .. f.property or ""))
   end
-  output.warnings(warnings.messages(warnings.read(r)))
+  results.show_warnings(warnings.read(r))
   print(("%d random clusters: %s"):format(r.ran, r.ok and "all properties hold"
     or ("%d %s violated"):format(#r.failures, #r.failures == 1 and "property is" or "properties are")))
 end

@@ -113,7 +113,7 @@ local function edit(c, call, draft, active)
   for name, value in pairs(result.settings or {}) do
     print(("this changes the cluster setting %s to %s"):format(name, json.encode(value)))
   end
-  output.warnings(warnings.messages(warnings.read(result)))
+  results.show_warnings(warnings.read(result))
   changes.confirm(call, ("push this %s policy?"):format(kind))
   call.value = c:call("PUT", stored.path(kind), body)
   draft.is_done = true

@@ -35,16 +35,29 @@ function results.respond(call, result, show)
   output.answer(call, result, { body = json.encode(result) .. "\n" }, show)
 end
 
+---Released commands print a policy's warnings on standard output. An advisory one is newer than the scripts that read
+---that, so it goes to standard error.
+---@param warnings veena.Warning[]
+function results.show_warnings(warnings)
+  for _, warning in ipairs(warnings) do
+    if warning.advisory then
+      io.stdout:flush()
+      io.stderr:write("warning: ", output.clean(warning.message), "\n")
+    else
+      output.warnings{ warning.message }
+    end
+  end
+end
+
 ---With --json the leader's warnings are part of the result, unless --strict ends the command before there is one.
 ---@param call table
 ---@param warnings veena.Warning[]
 function results.show_reported(call, warnings)
-  for _, warning in ipairs(warnings) do
-    local text = warning.message
-    if not call.global.json then
-      output.warnings{ text }
-    elseif call.options.strict then
-      io.stderr:write("warning: ", output.clean(text), "\n")
+  if not call.global.json then
+    results.show_warnings(warnings)
+  elseif call.options.strict then
+    for _, warning in ipairs(warnings) do
+      io.stderr:write("warning: ", output.clean(warning.message), "\n")
     end
   end
 end

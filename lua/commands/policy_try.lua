@@ -7,6 +7,7 @@ local directory = require "veena.directory"
 local fanout = require "veena.commands.children_and_schemas"
 local folder = require "veena.policy.folder"
 local output = require "veena.output"
+local results = require "veena.commands.policy_results"
 local push = require "veena.commands.policy_push"
 local review = require "veena.commands.policy_review"
 local spec = require "veena.spec"
@@ -59,7 +60,7 @@ local function show(kind, r)
   if r.not_called and not r.intents[1] then -- With intents, it is among the warnings.
     print(output.clean(r.not_called))
   end
-  output.warnings(warnings.messages(warnings.read(r)))
+  results.show_warnings(warnings.read(r))
   for _, line in ipairs(r.logs) do
     print("log: " .. output.clean(line))
   end

@@ -61,13 +61,14 @@ end
 ---@field open veena.Finding[] those that speak against the change
 ---@field is_silent boolean
 ---@field package seen table<string, boolean>
+---@field package is_advisory table<string, boolean> by message
 local Findings = {}
 Findings.__index = Findings
 
 ---@param is_silent? boolean it prints nothing
 ---@return veena.Findings
 function findings.new(is_silent)
-  return setmetatable({ open = {}, seen = {}, is_silent = is_silent or false }, Findings)
+  return setmetatable({ open = {}, seen = {}, is_advisory = {}, is_silent = is_silent or false }, Findings)
 end
 
 ---Prints a warning that has not been printed yet, and does not count it.
@@ -83,6 +84,7 @@ end
 ---@param warning veena.Warning
 local function add(self, warning, is_comparable)
   if warning.advisory then
+    self.is_advisory[warning.message] = true
     return
   end
   local key = key_of(warning)
@@ -212,9 +214,15 @@ function Findings:excuse_lasting(review_active)
   end)
 end
 
+---Returns true if a warning has been shown that would have counted for --strict, had it not been excused.
 ---@return boolean
 function Findings:has_shown_any()
-  return next(self.seen) ~= nil
+  for text in pairs(self.seen) do
+    if not self.is_advisory[text] then
+      return true
+    end
+  end
+  return false
 end
 
 ---Returns why --strict refuses the change, and how to accept its warnings.

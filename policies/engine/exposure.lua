@@ -134,7 +134,7 @@ function exposure.new(plan)
       exposed[name] = COPIED[name](plan)
       return exposed[name]
     end
-    return nil
+    return plan.policy_values and rawget(plan.policy_values, name)
   end)
   return exposed
 end

@@ -7,7 +7,7 @@
 local engine = {}
 
 ---Starts a placement whose steps the caller runs, as placement.lua does.
----@type fun(cluster: table, topic: table, params: table?): engine.Placement
+---@type fun(cluster: table, topic: table, params: table?): table
 function engine.begin_placement(cluster, topic, params)
   return require("engine.place").begin(cluster, topic, params)
 end
@@ -15,7 +15,11 @@ end
 ---Starts a rebalance whose steps the caller runs, as rebalance.lua does.
 ---@type fun(cluster: table, params: table?): table
 function engine.begin_rebalance(cluster, params)
-  return require("engine.steps").new(require("engine.planner").begin(cluster, params))
+  local planner = require "engine.planner"
+  return require("engine.steps").new(planner.begin(cluster, params), {
+    repair_and_drain = planner.repair_and_drain, move_forbidden = planner.move_forbidden, improve = planner.improve,
+    finish = planner.finish,
+  })
 end
 
 ---Runs all steps of a placement. Returns the members of each new partition, and the reason.

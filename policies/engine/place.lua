@@ -589,13 +589,11 @@ end
 
 local place = {}
 
----@type fun(cluster: table, topic: table, params: table?): engine.Placement
+---@type fun(cluster: table, topic: table, params: table?): table
 function place.begin(cluster, topic, params)
   local plan = begin(cluster, topic, params, nil, true)
-  if plan.exposed then -- An edited policy may use what the hooks can.
-    for _, name in ipairs{ "brokers", "topic", "partition", "count", "leads", "holds", "permits" } do
-      plan[name] = plan.exposed[name]
-    end
+  if plan.exposed then -- Without hooks there is nothing to share, and a create saves this work.
+    return require("engine.steps").new(plan, { list_candidates = list_targets, assign = assign })
   end
   return plan
 end

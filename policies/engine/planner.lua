@@ -217,7 +217,7 @@ end
 
 ---@type fun(plan: engine.Plan, goal: engine.Goal, cause: engine.Cause, is_transfers: boolean?): boolean?
 local function may_run(plan, goal, cause, is_transfers)
-  if plan.is_over then
+  if plan.is_over or plan.policy_values and rawget(plan.policy_values, "is_over") then
     return false
   elseif is_transfers then
     return plan.slots.transfers > 0 and not causes.are_transfers_held(plan, cause)
@@ -284,7 +284,7 @@ end
 ---Lowers the goal's cost, or evens out what it balances.
 ---@type fun(plan: engine.Plan, goal: engine.Goal)
 function planner.improve(plan, goal)
-  local position = plan.positions[goal]
+  local position = plan.positions[goal] or error("expected plan:improve(goal) with one of plan.goals", 2)
   -- The goal that returns shards ranks low, so that all others can object. But it must choose before they fill the
   -- empty worker with any shards.
   local returns = plan.pending_returns

@@ -149,7 +149,7 @@ return {
 	policy_change = "version:uint policies:policy_record[] warnings?:string[] params?:any{} +policy_effects",
 	policy_effects = "settings?:any{} dropped_goals?:string[] warning_details?:policy_warning[]",
 	policy_warning = [[code message advisory?:bool rule? count?:uint example? goal? goals? hook? topic? problem? reason?
-		name? expected? module? file? line?:uint]],
+		name? expected? module? file? line?:uint property? seed?:int count_now?:uint refusal?]],
 	policy_history = "versions:policy_version[]",
 	policy_version = "version:uint source sha256? engine? author at:int note copy_of?:uint lib:string[] params?:any{}",
 	policy_try = [[source? kinds?:string{} lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}

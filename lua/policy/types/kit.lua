@@ -99,6 +99,10 @@ local KIT = [[
 ---@field warning_details? { code: string, message: string, advisory: boolean? }[]
 ---@field instructions integer
 ---@field bytes integer
+---@field state? string how the pass of the engine has ended
+---@field summary? string
+---@field obstacles? table[]
+---@field planned_by? string[]
 ---@field offline? spec.Intent
 
 ---@class spec.Timeline

@@ -199,7 +199,7 @@ local POLICIES = [[
 ---@field is_array fun(value: any): boolean
 ---@field glob fun(text: string, glob: string): boolean
 ---@field misuse fun(message: string)
----@field warn fun(message: string)
+---@field warn fun(message: string, fields: table?)
 veena = {}
 ]]
 

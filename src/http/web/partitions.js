@@ -78,7 +78,9 @@ export function partitionsView() {
  */
 export function reasonOf(why) {
   if (!why?.reason) return undefined;
-  const isPast = why.code === "placed" && why.decision_id && why.decision_kind !== "failover";
+  // A leader older than 0.7.0 sends no decision_kind.
+  const isMarked = why.decision_kind ? why.decision_kind === "failover" : why.reason.startsWith("at its last change");
+  const isPast = why.code === "placed" && why.decision_id && !isMarked;
   return isPast ? [muted("at its last change: "), ...prose(why.reason)] : prose(why.reason);
 }
 

@@ -20,8 +20,10 @@ describe("a policy that requires a private module", function()
 			"try placement placement.lua --topic new",
 			"push --strict placement.lua",
 		} do
-			local out = sh:ok("veena policy " .. command)
-			assert.equal(1, select(2, out:gsub(WARNING, "")), out)
+			local errors = sh:ok("veena policy " .. command .. " 2>&1 >out.txt")
+			assert.equal(1, select(2, errors:gsub(WARNING, "")), errors)
+			assert.not_matches("accepted", errors)
+			assert.not_matches(WARNING, sh:ok("cat out.txt"))
 		end
 		assert.same({ placement = 1 }, folder.versions(node))
 

@@ -5,12 +5,14 @@ local release = require "cluster.release"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 local SEEDS = os.getenv("SCALE") == "full" and 12 or 2
+local PARTS = { "small", "troubled", "checker", "workers", "reports", "large" }
 local GROWTH = 1.03 -- of the instructions that the sandbox counts in any one decision
--- 0.6.0 takes any two opposite moves for an exchange, even if different goals plan them, and lets the second exceed
+-- 0.6.0 takes any two opposite moves for an exchange, even if they are unrelated, and lets the second exceed
 -- its members' share of the slots. These runs part there.
 local FALSE_EXCHANGES = {
 	["released goal, urgent true, seed 29002"] = "released goal, urgent true, seed 29002, pass 4 rebalance",
 	["released goal, urgent true, seed 29009"] = "released goal, urgent true, seed 29009, pass 9 rebalance",
+	["troubled seed 22"] = "troubled seed 22, pass 2 rebalance",
 }
 
 -- Returns the decisions of one part of plans/trace.lua, each with its `instructions` and its `text`.
@@ -33,7 +35,7 @@ end
 describe("the decisions of 0.6.0", function()
 	if not release.tree then return pending(release.missing) end
 
-	for _, part in ipairs(release.version == "0.6.0" and { "small", "checker", "workers", "reports", "large" } or {}) do
+	for _, part in ipairs(release.version == "0.6.0" and PARTS or {}) do
 		it("are made again, within their budget: " .. part, function()
 			local old, new = trace(release.veena, part), trace(VEENA, part)
 			assert(#old >= SEEDS)

@@ -127,7 +127,8 @@ function fleets.draw_brokers(seed, overrides)
 	end
 	traits.holders = traits.holders or math.max(2, traits.members - d:pick{ 0, 0, 1, 3 })
 	local description = {
-		now = NOW, leader_for_s = d:pick{ 20, 5000, 5000, 5000 }, members = {}, topics = {}, assignments = {},
+		now = NOW, leader_for_s = traits.leader_for_s or d:pick{ 20, 5000, 5000, 5000 },
+		members = {}, topics = {}, assignments = {},
 		settings = { max_moves = traits.max_moves, max_transfers = traits.max_transfers,
 			weight_tag = traits.has_weights and "weight" or nil, pool_tag = traits.has_pools and "pool" or nil,
 			subsite_tags = traits.racks > 0 and d:chance(12) and "shelf" or nil },

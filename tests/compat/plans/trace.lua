@@ -111,6 +111,15 @@ function parts.small()
 	end
 end
 
+-- Repairs and drains under a new Raft leader and an old one, with few free slots and with missing reports.
+function parts.troubled()
+	local policies = complete{ rebalance = veena.shipped("rebalance", { replace_dead_after_s = 60 }) }
+	for seed = 1, 15 * seeds do
+		local traits = { trouble = 30, has_load = true, unreported = 15, leader_for_s = seed % 2 == 0 and 20 or 5000 }
+		run("troubled seed " .. seed, policies, fleets.draw_brokers(seed, traits), { passes = 4, disturbs = true })
+	end
+end
+
 function parts.checker()
 	for seed = 1, 8 * seeds do
 		local case = clusters.draw(seed, { replicated = 50 })

@@ -84,6 +84,17 @@ local function policy_entry(kind, policy)
     params = text.overrides and json.decode(text.overrides) }
 end
 
+---The labels are not read from the simulated cluster, because that of the brokers lacks the stateless topics.
+---@param topic veena.DumpEntry
+---@param change veena.LabelChange
+local function change_labels(topic, change)
+  local labels = topic.labels or {}
+  for key, value in pairs(change) do
+    labels[key] = value or nil
+  end
+  topic.labels = unless_empty(labels)
+end
+
 ---Returns a function that writes a dump with the members and assignments of a cluster, and the changed policies.
 ---@param others veena.DumpEntry[]
 ---@return fun(cluster: table, changed: table<string, userdata>): string
@@ -91,9 +102,8 @@ function layout_files.dump_writer(others)
   return function(cluster, changed, topic_labels)
     local entries = {}
     for _, e in ipairs(others) do
-      local topic = e.kind == "topic" and topic_labels and topic_labels[e.name] and cluster:topic(e.name)
-      if topic then
-        e.labels = unless_empty(topic.labels)
+      if e.kind == "topic" and topic_labels and topic_labels[e.name] then
+        change_labels(e, topic_labels[e.name])
       end
       entries[#entries + 1] = not (e.kind == "policy" and changed[e.name]) and e or nil
     end

@@ -61,6 +61,13 @@ describe("a worker that fails", function()
     assert.equal("3 workers", t:recover("a"):advance(1).report.reason)
   end)
 
+  it("ends its drain when it recovers", function()
+    local ids = { "a", "b", "c" }
+    local t = veena.timeline({}, group(ids, ids, 6)):drain("a"):advance(30)
+    assert.equal(0, t.cluster:load("a"))
+    assert.equal(2, t:recover("a"):advance(300).cluster:load("a"))
+  end)
+
   it("gets the same shards again when it returns, whatever its id", function()
     for _, ids in ipairs{ ABC, { "eu-west-worker-1", "eu-west-worker-2", "eu-west-worker-3" } } do
       local t = veena.timeline({}, group(ids, ids, 6)):silence(ids[2]):advance(30):recover(ids[2]):advance(300)

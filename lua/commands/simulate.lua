@@ -58,6 +58,18 @@ local function read_pairs(words, option)
   return values
 end
 
+---A name may contain colons, as a tag's value may. A key has none, so the name ends at the first one before a key.
+---@param word string
+---@return string? name, string? list
+local function split_label_word(word)
+  for colon, key_end in word:gmatch("():[^:=,]*()") do
+    if colon > 1 and colon < #word and word:sub(key_end, key_end) ~= ":" then
+      return word:sub(1, colon - 1), word:sub(colon + 1)
+    end
+  end
+  return nil, nil
+end
+
 ---Each word is NAME:KEY=VALUE[,KEY=VALUE...]. A key without a value removes that label, as in `veena members label`.
 ---@param words? string[]
 ---@param option string
@@ -68,7 +80,7 @@ local function read_labels(words, option)
   end
   local changes = {}
   for _, word in ipairs(words) do
-    local name, list = word:match("^([^:]+):(.+)$")
+    local name, list = split_label_word(word)
     if not name then
       usage("invalid --%s '%s'; expected NAME:KEY=VALUE", option, word)
     end

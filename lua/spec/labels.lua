@@ -69,7 +69,10 @@ function labels.apply(c, scenario)
     return c
   end
   local copy = controller.copy(c)
-  controller.label(copy, items)
+  local ok, problem = pcall(controller.label, copy, items)
+  if not ok then
+    error(problem, 0) -- The message is for the user, so it has no position in this file.
+  end
   return copy
 end
 

@@ -145,7 +145,7 @@ function Timeline:set_load(topic, partition, stats)
   return self
 end
 
----Ends all faults of the member, and starts it if it has stopped.
+---Ends all faults of the member, and starts it if it has stopped. A worker's drain ends too.
 ---@param id string
 ---@param ... nil a further argument is an error
 ---@return veena.Timeline
@@ -155,6 +155,10 @@ function Timeline:recover(id, ...)
   remove(run.stalled, id)
   run.slow[id] = nil
   run:apply_events{ alive = { id } }
+  local member = run.cluster:member(id)
+  if member.kind == "worker" and member.draining then
+    controller.tick(run.cluster, { staying = { id }, silent = run.silent })
+  end
   return self
 end
 

@@ -112,6 +112,19 @@ local function share_selectors(list, brokers, groups, scenarios, field)
   return left
 end
 
+---Explains why an event that is only for brokers does not find a worker.
+local function reject_workers(brokers, groups, scenario)
+  for _, field in ipairs{ "crash", "slow", "mute" } do
+    for _, selector in ipairs(scenario[field] or {}) do
+      for _, group in ipairs(groups) do
+        if selectors.match(group, selector)[1] and not selectors.match(brokers, selector)[1] then
+          error(("`%s` selects only brokers, but '%s' matches only workers"):format(field, selector), 0)
+        end
+      end
+    end
+  end
+end
+
 ---@param c table cluster
 ---@param name string
 ---@return boolean
@@ -160,6 +173,7 @@ end
 ---@return table report, table cluster
 function workers.simulate(policies, brokers, groups, scenario)
   brokers, groups = share_labels(brokers, groups, scenario)
+  reject_workers(brokers, groups, scenario)
   local scenarios = {}
   for i = 1, #groups do
     scenarios[i] = { drain = {}, fail = {}, stop = {}, restart = {}, down_s = scenario.down_s,

@@ -155,7 +155,14 @@ describe("veena simulate", function()
 		fleet.sh:exits(2, "veena simulate --label b1", "expected NAME:KEY=VALUE")
 		fleet.sh:exits(1, "veena simulate --label b9:a=b", "no member matches 'b9'")
 		fleet.sh:exits(1, "veena simulate --topic-label none:a=b", "no topic 'none'")
-		fleet.sh:exits(1, "veena simulate --label 'b1:a b=c'", "labels")
+		fleet.sh:exits(1, "veena simulate --label 'b1:a b=c'", "veena: labels: a key is")
+		fleet.sh:exits(1, "veena simulate --crash " .. fleet.workers[1].id, "`crash` selects only brokers")
+
+		fleet.sh:ok("veena members label b1 zone=eu:1")
+		assert.same({ 2, 0 }, count_moves("--label zone=eu:1:url=http://a:1,retired=yes"))
+		fleet.sh:ok("veena simulate --topic-label jobs:tier=fast --topic-label t:tier=slow --out plan.jsonl")
+		fleet.sh:ok([[grep '"name":"jobs"' plan.jsonl]], '"labels":{"tier":"fast"}')
+		fleet.sh:ok([[grep '"name":"t"' plan.jsonl]], '"labels":{"tier":"slow"}')
 
 		local scenario = { labels = { b1 = { retired = "yes" } } }
 		assert.equal(2, try(fleet, { simulate = scenario }).simulation.move_count)

@@ -67,6 +67,27 @@ describe("a description", function()
     assert.is_true(t:recover("b"):advance(1).cluster:assignment("t", 0).replicas[2].in_sync)
   end)
 
+  for _, state in ipairs{ "silent", "stopped" } do
+    it("has a broker that stays " .. state .. " beside its server until it recovers", function()
+      local c = veena.cluster{ servers = { { id = "n1" } }, topics = { { name = "t", partitions = 1, replicas = 2 } },
+        members = { "a", { id = "n1", last_features = { "lease" }, beside = state } },
+        assignments = { { topic = "t", partition = 0, leader = "a",
+          replicas = { "a", { id = "n1", in_sync = false } } } } }
+      local t = veena.timeline({}, c):advance(5)
+      assert.equal(state, veena.json(veena.describe(t.cluster)).members[2].beside)
+      assert.is_false(t.cluster:assignment("t", 0).replicas[2].in_sync)
+      assert.is_true(t:recover("n1"):advance(5).cluster:assignment("t", 0).replicas[2].in_sync)
+    end)
+  end
+
+  it("gives a shard the last of its assignments", function()
+    local c = veena.cluster{ members = { { id = "a", kind = "worker" }, { id = "b", kind = "worker" } },
+      topics = { { name = "t", partitions = 2 } },
+      assignments = { { topic = "t", partition = 0, leader = "a" }, { topic = "t", partition = 1, leader = "a" },
+        { topic = "t", partition = 0, leader = "b" } } }
+    assert.same({ "b", "a" }, { c:assignment("t", 0).leader, c:assignment("t", 1).leader })
+  end)
+
   it("has a ledger that the next report of an ideal broker settles", function()
     local d = describe_cluster()
     d.members[1].stats = { bytes = 5, capacity = 9 }

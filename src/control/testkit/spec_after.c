@@ -68,7 +68,9 @@ static LUA_JUMPS void step_member(lua_State *L, struct spec_cluster *c, struct s
 			                                   spec_lease_ms(&from->view, broker.features) };
 		if (!fsm_broker_is_known(&broker) || broker.beside)
 			spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
-		if (fsm_broker_is_known(&broker) && !is_listed(L, "crashed", id)) /* Its next process registers. */
+		const bool is_down = broker.beside && spec_stays_silent(L, c, id, is_listed(L, "alive", id));
+		/* After a crash, its next process registers. */
+		if (fsm_broker_is_known(&broker) && !is_down && !is_listed(L, "crashed", id))
 			spec_add_command(L, c, CMD_BROKER_HEARTBEAT, &beat);
 	}
 	const bool drains = is_listed(L, "draining", id);

@@ -139,3 +139,42 @@ void spec_read_stated(lua_State *L, struct spec_cluster *c, int table, enum view
 		lua_pop(L, 1);
 	}
 }
+
+static LUA_JUMPS void remove_item(lua_State *L, int list, lua_Integer position)
+{
+	const lua_Integer count = (lua_Integer)lua_rawlen(L, list);
+	for (lua_Integer i = position; i <= count; i++) {
+		lua_rawgeti(L, list, i + 1);
+		lua_rawseti(L, list, i);
+	}
+}
+
+void spec_push_last_assignments(lua_State *L)
+{
+	lua_newtable(L);
+	const int description = lua_gettop(L);
+	if (lua_getfield(L, 1, "assignments") != LUA_TTABLE) {
+		lua_pop(L, 1);
+		return;
+	}
+	spec_copy_table(L);
+	const int list = lua_gettop(L);
+	lua_newtable(L);
+	const int last = lua_gettop(L);
+	for (lua_Integer i = (lua_Integer)lua_rawlen(L, list); i > 0; i--) {
+		if (lua_rawgeti(L, list, i) == LUA_TTABLE && lua_getfield(L, last + 1, "topic") == LUA_TSTRING) {
+			lua_getfield(L, last + 1, "partition");
+			const char *key = lua_pushfstring(L, "%s/%I", lua_tostring(L, -2), lua_tointeger(L, -1));
+			if (lua_getfield(L, last, key) == LUA_TNIL) {
+				lua_pushvalue(L, last + 1);
+				lua_setfield(L, last, key);
+			} else {
+				remove_item(L, list, i);
+			}
+		}
+		lua_settop(L, last);
+	}
+	lua_settop(L, list);
+	lua_setfield(L, description, "assignments");
+	lua_settop(L, description);
+}

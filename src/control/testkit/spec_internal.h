@@ -96,6 +96,8 @@ LUA_JUMPS void spec_check_types(lua_State *L, int table, enum view_record record
 LUA_JUMPS void spec_check_names(lua_State *L, const struct spec_cluster *c, int table, enum view_record record);
 /* Validates the fields of the table on top that are not stored, and moves them into a new table above it. */
 LUA_JUMPS void spec_split_fields(lua_State *L, enum view_record record);
+/* Pushes a description with only the last assignment of each shard of the one at 1. It replaces the earlier ones. */
+LUA_JUMPS void spec_push_last_assignments(lua_State *L);
 /* Keep values for view_get_stated. A NULL text deletes one. */
 LUA_JUMPS void spec_read_stated(lua_State *L, struct spec_cluster *c, int table, enum view_record record,
                                 struct fsm_report_key subject);
@@ -275,12 +277,15 @@ struct spec_session {
 	bool has_lease;
 	bool is_beside; /* The member is a server, with a broker beside it. */
 	bool is_stopped;
+	bool is_silent; /* Only the broker beside a server. Any other one has the member's own silence. */
 };
 uint32_t spec_plain_features(void); /* of a member that is described without any */
 /* The first adds commands to a description, and the second completes them once the view is open. */
 LUA_JUMPS void spec_register_described(lua_State *L, struct spec_cluster *c, const struct member *m,
                                        struct spec_session session);
 LUA_JUMPS void spec_complete_registrations(lua_State *L, struct spec_cluster *c);
+/* Returns true for a broker that was described as silent beside its server, until a step says that it `recovers`. */
+LUA_JUMPS bool spec_stays_silent(lua_State *L, struct spec_cluster *c, struct str id, bool recovers);
 LUA_JUMPS int spec_register_members(lua_State *L); /* gives sessions to the plain members of the cluster at 1 */
 /* Adds the verdict `dead` on a member of `from`. */
 void spec_add_dead(struct spec_cluster *c, const struct cluster_view *from, struct str id);

@@ -158,17 +158,31 @@ static LUA_JUMPS bool read_features(lua_State *L, struct spec_cluster *c, int at
 	return is_given;
 }
 
+/* `beside` is a flag, or the state of a broker that is down. */
+static LUA_JUMPS void read_beside(lua_State *L, const struct spec_cluster *c, int at, struct spec_session *s)
+{
+	if (lua_getfield(L, at, "beside") == LUA_TSTRING) {
+		const struct str state = str_of(lua_tostring(L, -1));
+		if (!c->ignore_unknown && !str_in_words(state, "silent stopped"))
+			luaL_error(L, "`beside` of a member must be true, false, \"silent\" or \"stopped\"");
+		s->is_stopped |= str_is(state, "stopped");
+		s->is_silent = !s->is_stopped;
+	}
+	s->is_beside = lua_toboolean(L, -1);
+	lua_pop(L, 1);
+}
+
 /* A broker that declares `features` registers, and so holds a lease, unless it has stopped since. One with
  * `last_features` has lost its lease. Returns false for a plain member. */
 static LUA_JUMPS bool register_broker(lua_State *L, struct spec_cluster *c, int at, struct member *m)
 {
-	struct spec_session s = { .is_beside = field_flag(L, at, "beside", false),
-		                  .is_stopped = is_described_as_stopped(L, at) };
+	struct spec_session s = { .is_stopped = is_described_as_stopped(L, at) };
+	read_beside(L, c, at, &s);
 	const bool reports_load = field_flag(L, at, "reports_load", false);
 	const bool has_features = read_features(L, c, at, "features", &s.features);
 	const bool had_features = !has_features && read_features(L, c, at, "last_features", &s.features);
 	const bool is_declared = has_features || had_features;
-	if (!is_declared && !s.is_stopped && !reports_load)
+	if (!is_declared && !s.is_stopped && !s.is_beside && !reports_load)
 		return false;
 	if (!is_declared || (s.is_stopped && !s.features))
 		s.features = spec_plain_features();
@@ -264,7 +278,8 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 	if (draining || c->follows)
 		spec_add_command(L, c, CMD_MEMBER_DRAINING,
 		                 &(struct cmd_member_draining){ .id = m.id, .draining = draining });
-	const struct str kind = field_text(L, c, extra_at, "kind", registers ? MEMBER_KIND_BROKER : MEMBER_KIND_SERVER);
+	const bool is_broker = registers && !field_flag(L, extra_at, "beside", false);
+	const struct str kind = field_text(L, c, extra_at, "kind", is_broker ? MEMBER_KIND_BROKER : MEMBER_KIND_SERVER);
 	const struct member_extra x = {
 		.id = m.id,
 		.kind = kind,
@@ -804,7 +819,9 @@ void spec_stop_described(lua_State *L, struct spec_cluster *c, int table)
 void spec_read_shards(lua_State *L, struct spec_cluster *c)
 {
 	spec_declare_topics(L, c, false);
-	spec_each(L, c, 1, "assignments", add_assignment);
+	spec_push_last_assignments(L);
+	spec_each(L, c, lua_gettop(L), "assignments", add_assignment);
+	lua_pop(L, 1);
 	spec_each(L, c, 1, "unplaced", add_assignment);
 	spec_apply_added(L, c);
 	spec_report_shards(L, c, NULL);

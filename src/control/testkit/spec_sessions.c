@@ -5,6 +5,7 @@
 #include "control/calls/liveness.h"
 #include "control/testkit/spec_internal.h"
 #include "control/view/view_replicas.h"
+#include "control/view/view_show.h"
 #include "fsm/partitions/facts.h"
 #include "fsm/serving/serving.h"
 #include "model/commands.h"
@@ -122,20 +123,44 @@ void spec_register_described(lua_State *L, struct spec_cluster *c, const struct 
 	spec_add_command(L, c, CMD_BROKER_REGISTER, &command);
 	if (session.is_stopped)
 		spec_add_command(L, c, CMD_BROKER_STOP, &(struct cmd_name){ m->id });
-	if (is_completed_later)
+	if (is_completed_later || session.is_silent)
 		buf_put(&c->registrations, &(struct spec_registration){ m->id, session },
 		        sizeof(struct spec_registration));
+}
+
+#define STATED_SILENCE "silent_beside"
+
+static LUA_JUMPS void add_silence(lua_State *L, struct spec_cluster *c, struct str id)
+{
+	const struct cmd_broker_timeout timeout = { .id = id,
+		                                    .silent_from = read_declaration(L, c, id).broker.lease.from };
+	spec_add_command(L, c, CMD_BROKER_TIMEOUT, &timeout);
+	spec_state_integer(L, c, fsm_member_key(FSM_REPORT_STATED, id), STATED_SILENCE, 1);
+}
+
+bool spec_stays_silent(lua_State *L, struct spec_cluster *c, struct str id, bool recovers)
+{
+	const struct fsm_report_key key = fsm_member_key(FSM_REPORT_STATED, id);
+	if (recovers)
+		spec_state_value(L, c, key, STATED_SILENCE, NULL);
+	return view_get_stated_integer(&c->view, key, STATED_SILENCE, 0) != 0;
 }
 
 void spec_complete_registrations(lua_State *L, struct spec_cluster *c)
 {
 	const struct spec_registration *all = (const void *)c->registrations.data;
-	for (size_t i = 0; i < c->registrations.len / sizeof(*all); i++) {
+	const size_t count = c->registrations.len / sizeof(*all);
+	for (size_t i = 0; i < count; i++) {
 		struct declaration d = read_declaration(L, c, all[i].id);
 		d.broker.features = all[i].session.features;
 		d.lacks_lease = !all[i].session.has_lease;
 		if (fsm_broker_is_known(&d.broker)) /* A member that is described as a server has lost its session. */
 			add_registration(L, c, &d, SAME_PROCESS);
+	}
+	spec_apply_added(L, c);
+	for (size_t i = 0; i < count; i++) {
+		if (all[i].session.is_silent)
+			add_silence(L, c, all[i].id);
 	}
 	buf_fini(&c->registrations);
 	spec_apply_added(L, c);

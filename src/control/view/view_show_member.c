@@ -90,9 +90,16 @@ VIEW_SHOW(last_features)
 		broker_features_write_as(out->w, name, broker.features);
 }
 
+/* The member's `status` is that of the server, so this field says whether its broker is down. */
 VIEW_SHOW(beside)
 {
-	view_put_flag(out, name, read_broker(out, s).beside);
+	const struct fsm_broker broker = read_broker(out, s);
+	if (broker.beside && broker.status == FSM_BROKER_SILENT)
+		view_put_text(out, name, STR_LIT("silent"));
+	else if (broker.beside && broker.status == FSM_BROKER_STOPPED)
+		view_put_text(out, name, STR_LIT("stopped"));
+	else
+		view_put_flag(out, name, broker.beside);
 }
 
 VIEW_SHOW(reports_load)

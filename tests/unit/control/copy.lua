@@ -208,6 +208,10 @@ local function play_brokers()
 	check_live("leaderless")
 	for _, id in ipairs { "b1", "b3" } do register(id, "2222222222222222") end
 	check_live("restarted")
+	hear({ "b1", "b3" }, 25)
+	check_live("silent beside a server")
+	world.apply("BROKER_STOP", { id = "n3" })
+	check_live("stopped beside a server")
 end
 
 local function add_worker(id)

@@ -106,7 +106,21 @@ LUA_JUMPS void spec_state_value(lua_State *L, struct spec_cluster *c, struct fsm
 LUA_JUMPS void spec_state_integer(lua_State *L, struct spec_cluster *c, struct fsm_report_key subject, const char *name,
                                   int64_t value);
 
+/* ---- spec_members.c ---- */
+
+/* Reads the item of `members` that is on top of the stack. */
+LUA_JUMPS void spec_add_member(lua_State *L, struct spec_cluster *c);
+
 /* ---- spec_records.c ---- */
+
+/* These read the items and fields of a description. */
+LUA_JUMPS void spec_check_item(lua_State *L, const struct spec_cluster *c, const char *list, const char *expected);
+LUA_JUMPS void spec_read_record(lua_State *L, struct spec_cluster *c, int index, const struct record_type *t,
+                                void *out);
+LUA_JUMPS struct str spec_field_text(lua_State *L, struct spec_cluster *c, int index, const char *name,
+                                     const char *otherwise);
+LUA_JUMPS bool spec_field_flag(lua_State *L, int index, const char *name, bool otherwise);
+LUA_JUMPS struct str_map spec_field_map(lua_State *L, struct spec_cluster *c, int index, const char *name);
 
 /* The table at 1 as commands, and what the view has beside the state. */
 LUA_JUMPS void spec_read_description(lua_State *L, struct spec_cluster *c);

@@ -31,7 +31,7 @@ static LUA_JUMPS void split_fields(lua_State *L, const char *const *names)
 	}
 }
 
-static LUA_JUMPS void check_item(lua_State *L, const struct spec_cluster *c, const char *list, const char *expected)
+void spec_check_item(lua_State *L, const struct spec_cluster *c, const char *list, const char *expected)
 {
 	if (!lua_istable(L, -1))
 		luaL_error(L, "each item of `%s` must be %s, not a %s", list, expected, luaL_typename(L, -1));
@@ -53,8 +53,7 @@ static LUA_JUMPS void push_known_fields(lua_State *L, int index, const struct re
 }
 
 /* The table at `index` as a record of type t: the strict reader names an unknown or ill-typed field. */
-static LUA_JUMPS void read_record(lua_State *L, struct spec_cluster *c, int index, const struct record_type *t,
-                                  void *out)
+void spec_read_record(lua_State *L, struct spec_cluster *c, int index, const struct record_type *t, void *out)
 {
 	buf_clear(&c->json);
 	struct json_writer w = { .out = &c->json };
@@ -70,8 +69,7 @@ static LUA_JUMPS void read_record(lua_State *L, struct spec_cluster *c, int inde
 		luaL_error(L, "%s", e.msg);
 }
 
-static LUA_JUMPS struct str field_text(lua_State *L, struct spec_cluster *c, int index, const char *name,
-                                       const char *otherwise)
+struct str spec_field_text(lua_State *L, struct spec_cluster *c, int index, const char *name, const char *otherwise)
 {
 	lua_getfield(L, index, name);
 	size_t len;
@@ -81,7 +79,7 @@ static LUA_JUMPS struct str field_text(lua_State *L, struct spec_cluster *c, int
 	return out;
 }
 
-static LUA_JUMPS bool field_flag(lua_State *L, int index, const char *name, bool otherwise)
+bool spec_field_flag(lua_State *L, int index, const char *name, bool otherwise)
 {
 	const bool flag = lua_getfield(L, index, name) == LUA_TNIL ? otherwise : (bool)lua_toboolean(L, -1);
 	lua_pop(L, 1);
@@ -99,14 +97,14 @@ void spec_copy_table(lua_State *L)
 }
 
 /* Tags or labels; none when the field is not there. */
-static LUA_JUMPS struct str_map field_map(lua_State *L, struct spec_cluster *c, int index, const char *name)
+struct str_map spec_field_map(lua_State *L, struct spec_cluster *c, int index, const char *name)
 {
 	struct topic_extra x = { 0 };
 	if (lua_getfield(L, index, name) == LUA_TTABLE) {
 		lua_createtable(L, 0, 1);
 		lua_insert(L, -2);
 		lua_setfield(L, -2, "labels");
-		read_record(L, c, lua_gettop(L), &topic_extra_type, &x);
+		spec_read_record(L, c, lua_gettop(L), &topic_extra_type, &x);
 	}
 	lua_pop(L, 1);
 	return x.labels;
@@ -118,195 +116,9 @@ struct str_map spec_read_label_change(lua_State *L, struct spec_cluster *c)
 	lua_createtable(L, 0, 1);
 	lua_getfield(L, -2, "labels");
 	lua_setfield(L, -2, "labels");
-	read_record(L, c, lua_gettop(L), &cmd_member_labels_type, &change);
+	spec_read_record(L, c, lua_gettop(L), &cmd_member_labels_type, &change);
 	lua_pop(L, 1);
 	return change.labels;
-}
-
-/* For how long the leader itself has heard nothing of it. */
-static LUA_JUMPS void add_silence(lua_State *L, struct spec_cluster *c, int index, struct str id)
-{
-	if (lua_getfield(L, index, "silent_s") != LUA_TNIL) {
-		const size_t n = c->view.silence_count;
-		struct view_silence *all = arena_alloc(&c->arena, (n + 1) * sizeof(*all));
-		if (n > 0)
-			memcpy(all, c->view.silences, n * sizeof(*all));
-		all[n] = (struct view_silence){ id, luaL_checknumber(L, -1) };
-		c->view.silences = all;
-		c->view.silence_count = n + 1;
-	}
-	lua_pop(L, 1);
-}
-
-static LUA_JUMPS bool is_described_as_stopped(lua_State *L, int at)
-{
-	const bool has_evidence = lua_getfield(L, at, "evidence") == LUA_TTABLE;
-	const bool is_stopped = has_evidence && field_flag(L, lua_gettop(L), "stopped", false);
-	lua_pop(L, 1);
-	return is_stopped || field_flag(L, at, "awaits_verdict", false);
-}
-
-/* Returns false if the list is not given. */
-static LUA_JUMPS bool read_features(lua_State *L, struct spec_cluster *c, int at, const char *name, uint32_t *out)
-{
-	const bool is_given = lua_getfield(L, at, name) != LUA_TNIL;
-	if (is_given) {
-		const struct str_list names = spec_check_ids(L, c);
-		*out = broker_features_parse(&names);
-	}
-	lua_pop(L, 1);
-	return is_given;
-}
-
-/* `beside` is a flag, or the state of a broker that is down. */
-static LUA_JUMPS void read_beside(lua_State *L, const struct spec_cluster *c, int at, struct spec_session *s)
-{
-	if (lua_getfield(L, at, "beside") == LUA_TSTRING) {
-		const struct str state = str_of(lua_tostring(L, -1));
-		if (!c->ignore_unknown && !str_in_words(state, "silent stopped"))
-			luaL_error(L, "`beside` of a member must be true, false, \"silent\" or \"stopped\"");
-		s->is_stopped |= str_is(state, "stopped");
-		s->is_silent = !s->is_stopped;
-	}
-	s->is_beside = lua_toboolean(L, -1);
-	lua_pop(L, 1);
-}
-
-/* A broker that declares `features` registers, and so holds a lease, unless it has stopped since. One with
- * `last_features` has lost its lease. Returns false for a plain member. */
-static LUA_JUMPS bool register_broker(lua_State *L, struct spec_cluster *c, int at, struct member *m)
-{
-	struct spec_session s = { .is_stopped = is_described_as_stopped(L, at) };
-	read_beside(L, c, at, &s);
-	const bool reports_load = field_flag(L, at, "reports_load", false);
-	const bool has_features = read_features(L, c, at, "features", &s.features);
-	const bool had_features = !has_features && read_features(L, c, at, "last_features", &s.features);
-	const bool is_declared = has_features || had_features;
-	if (!is_declared && !s.is_stopped && !s.is_beside && !reports_load)
-		return false;
-	if (!is_declared || (s.is_stopped && !s.features))
-		s.features = spec_plain_features();
-	if (reports_load)
-		s.features |= BROKER_LOAD;
-	s.has_lease = !had_features && !s.is_stopped;
-	spec_register_described(L, c, m, s);
-	if (s.is_stopped && !s.is_beside)
-		m->status = STR_LIT(MEMBER_DEAD);
-	return true;
-}
-
-/* Returns true if the worker offers to take shards, whatever `placeable` says. */
-static LUA_JUMPS bool read_avoidance(lua_State *L, struct spec_cluster *c, int at, struct str id)
-{
-	const struct str avoided = field_text(L, c, at, "avoided", "");
-	if (avoided.len == 0)
-		return false;
-	if (!c->ignore_unknown && (!c->is_of_workers || !str_in_words(avoided, "failing suspect late delayed")))
-		luaL_error(L, "`avoided` is a field of workers, and must be failing, suspect, late or delayed");
-	spec_state_integer(L, c, fsm_member_key(FSM_REPORT_STATED, id), avoided.p,
-	                   (int64_t)c->view.steady_ms + FSM_SHARD_FAULT_MS);
-	return true;
-}
-
-/* The state machine times a grant from now, so the described times are only shown. */
-static LUA_JUMPS void state_time(lua_State *L, struct spec_cluster *c, struct str id, const char *name, int64_t time_s)
-{
-	if (time_s)
-		spec_state_integer(L, c, fsm_member_key(FSM_REPORT_STATED, id), name, time_s);
-	else
-		spec_state_value(L, c, fsm_member_key(FSM_REPORT_STATED, id), name, NULL);
-}
-
-/* The field `maintenance` is true, false, or the record that policies see. */
-static LUA_JUMPS void add_maintenance(lua_State *L, struct spec_cluster *c, int at, struct str id)
-{
-	struct cmd_maintenance_start start = {
-		{ &id, 1 }, STR_LIT(""), STR_LIT(""), MAINTENANCE_DEFAULT_S, .ignore = UINT32_MAX
-	};
-	const int type = lua_getfield(L, at, "maintenance");
-	struct maintenance given = { 0 };
-	if (type == LUA_TTABLE) {
-		read_record(L, c, lua_gettop(L), &maintenance_type, &given);
-		const int64_t left_s = given.until - (int64_t)c->view.now_s;
-		start.reason = given.reason;
-		start.author = given.author;
-		start.for_s = left_s > 0 && left_s <= MAINTENANCE_MAX_S ? (uint32_t)left_s : start.for_s;
-	}
-	if (type != LUA_TNIL) {
-		state_time(L, c, id, "since", given.since);
-		state_time(L, c, id, "until", given.until);
-	}
-	if (type != LUA_TNIL)
-		spec_add_command(L, c, CMD_MAINTENANCE_END, &(struct cmd_maintenance_end){ .members = start.members });
-	if (type == LUA_TTABLE || field_flag(L, at, "maintenance", false))
-		spec_add_command(L, c, CMD_MAINTENANCE_START, &start);
-}
-
-/* A member may be given as its id alone. */
-static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
-{
-	if (lua_type(L, -1) == LUA_TSTRING) {
-		lua_newtable(L);
-		lua_pushvalue(L, -2);
-		lua_setfield(L, -2, "id");
-	} else {
-		check_item(L, c, "members", "an id or a table");
-		spec_copy_table(L);
-	}
-	spec_split_fields(L, VIEW_MEMBER);
-	const int extra_at = lua_gettop(L);
-	struct member m;
-	read_record(L, c, extra_at - 1, &member_type, &m);
-	if (m.id.len == 0)
-		luaL_error(L, "a member has no id");
-	if (m.status.len == 0)
-		m.status = STR_LIT(MEMBER_ALIVE);
-	if (c->ignore_unknown && !str_is(m.status, MEMBER_ALIVE))
-		m.status = STR_LIT(MEMBER_DEAD); /* An unknown status is not healthy. */
-	const bool is_worker = spec_is_worker(L, c, field_text(L, c, extra_at, "kind", ""));
-	if (m.addr.len == 0 && !(is_worker && m.last_heartbeat)) /* A real worker may have none. */
-		m.addr = STR_LIT("127.0.0.1:7942");
-	if (m.last_heartbeat == 0 && str_is(m.status, MEMBER_ALIVE))
-		m.last_heartbeat = (int64_t)c->view.now_s;
-	const bool draining = m.draining;
-	m.draining = false;
-	const bool is_avoided = read_avoidance(L, c, extra_at, m.id);
-	const bool registers = !is_worker && !c->follows && register_broker(L, c, extra_at, &m);
-	if (is_worker)
-		spec_register_worker(L, c, &m);
-	spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
-	if (draining || c->follows)
-		spec_add_command(L, c, CMD_MEMBER_DRAINING,
-		                 &(struct cmd_member_draining){ .id = m.id, .draining = draining });
-	const bool is_broker = registers && !field_flag(L, extra_at, "beside", false);
-	const struct str kind = field_text(L, c, extra_at, "kind", is_broker ? MEMBER_KIND_BROKER : MEMBER_KIND_SERVER);
-	const struct member_extra x = {
-		.id = m.id,
-		.kind = kind,
-		.placeable = is_avoided || field_flag(L, extra_at, "placeable", true) ||
-		             field_flag(L, extra_at, "last_resort", false),
-		.tags = field_map(L, c, extra_at, "tags"),
-	};
-	if (!is_worker && !str_in_words(kind, MEMBER_KIND_SERVER " " MEMBER_KIND_BROKER))
-		luaL_error(L, "`kind` of a member must be broker, server or worker");
-	if (c->follows || registers || !x.placeable || !str_is(x.kind, MEMBER_KIND_SERVER) || x.tags.count)
-		spec_add_command(L, c, CMD_MEMBER_EXTRA, &x);
-	const struct cmd_member_labels labels = { m.id, field_map(L, c, extra_at, "labels") };
-	if (labels.labels.count)
-		spec_add_command(L, c, CMD_MEMBER_LABELS, &labels);
-	const struct cmd_member_cordon cordon = { m.id, field_flag(L, extra_at, "cordoned", false) };
-	if (cordon.cordoned || c->follows)
-		spec_add_command(L, c, CMD_MEMBER_CORDON, &cordon);
-	add_maintenance(L, c, extra_at, m.id);
-	add_silence(L, c, extra_at, m.id);
-	if (lua_getfield(L, extra_at, "evidence") == LUA_TTABLE) { /* spec_read_evidence reads the rest of it. */
-		if (c->follows)
-			luaL_error(L, "with: a member's evidence changes only through `after` and `apply`");
-		spec_check_type(L, -1, "the evidence", "silent_s", VIEW_TYPE_NUMBER);
-		add_silence(L, c, lua_gettop(L), m.id);
-	}
-	spec_read_stated(L, c, extra_at, VIEW_MEMBER, fsm_member_key(FSM_REPORT_STATED, m.id));
-	spec_read_member_load(L, c, extra_at, &m);
 }
 
 static int compare_topics(const void *a, const void *b)
@@ -398,7 +210,7 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 		lua_pushvalue(L, -2);
 		lua_setfield(L, -2, "name");
 	}
-	check_item(L, c, "topics", "a name or a table");
+	spec_check_item(L, c, "topics", "a name or a table");
 #define OPTION_NAME(name, ...) #name,
 	static const char *const beyond[] = { "labels", TOPIC_OPTION_MAP(OPTION_NAME) NULL };
 	spec_copy_table(L);
@@ -408,8 +220,8 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 	split_fields(L, beyond);
 	struct topic t;
 	struct topic_extra extra;
-	read_record(L, c, lua_gettop(L) - 1, &topic_type, &t);
-	read_record(L, c, lua_gettop(L), &topic_extra_type, &extra);
+	spec_read_record(L, c, lua_gettop(L) - 1, &topic_type, &t);
+	spec_read_record(L, c, lua_gettop(L), &topic_extra_type, &extra);
 	if (t.name.len == 0)
 		luaL_error(L, "a topic has no name");
 	spec_read_stated(L, c, shown_at, VIEW_TOPIC,
@@ -484,24 +296,25 @@ void spec_read_replicas(lua_State *L, struct spec_cluster *c, int index, bool is
 				lua_setfield(L, -2, "id");
 			}
 			if (is_description || !lua_istable(L, -1))
-				check_item(L, c, "replicas", "an id or a table");
+				spec_check_item(L, c, "replicas", "an id or a table");
 			spec_check_types(L, -1, VIEW_REPLICA);
 			if (is_description)
 				spec_check_names(L, c, -1, VIEW_REPLICA);
 			if (out->count == FSM_REPLICAS_MAX)
 				luaL_error(L, "a partition can have at most %d replicas", FSM_REPLICAS_MAX);
-			const bool coming = field_flag(L, list + 1, "coming", false);
-			const bool eligible = field_flag(L, list + 1, "eligible", false);
+			const bool coming = spec_field_flag(L, list + 1, "coming", false);
+			const bool eligible = spec_field_flag(L, list + 1, "eligible", false);
 			out->items[out->count] = (struct fsm_replica){
-				.id = field_text(L, c, list + 1, "id", ""),
-				.in_sync = field_flag(L, list + 1, "in_sync", is_description && !coming && !eligible),
+				.id = spec_field_text(L, c, list + 1, "id", ""),
+				.in_sync =
+				    spec_field_flag(L, list + 1, "in_sync", is_description && !coming && !eligible),
 				.eligible = eligible,
-				.lagging = field_flag(L, list + 1, "lagging", false),
-				.best = field_flag(L, list + 1, "best", false),
+				.lagging = spec_field_flag(L, list + 1, "lagging", false),
+				.best = spec_field_flag(L, list + 1, "best", false),
 				.leo = field_offset(L, list + 1, "leo"),
 				.last_epoch = field_offset(L, list + 1, "last_epoch"),
 				.coming = coming,
-				.replaces = field_text(L, c, list + 1, "replaces", ""),
+				.replaces = spec_field_text(L, c, list + 1, "replaces", ""),
 			};
 			lua_settop(L, list);
 		}
@@ -599,16 +412,16 @@ static LUA_JUMPS bool place_shard(lua_State *L, struct spec_cluster *c, const st
 
 static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 {
-	check_item(L, c, "assignments", "a table");
+	spec_check_item(L, c, "assignments", "a table");
 	struct fsm_replicas set;
 	struct assignment a;
 	spec_copy_table(L);
 	spec_match_leader(L, lua_gettop(L), true);
 	spec_split_fields(L, VIEW_ASSIGNMENT);
 	const int extra_at = lua_gettop(L);
-	bool pinned = field_flag(L, extra_at, "pinned", false);
+	bool pinned = spec_field_flag(L, extra_at, "pinned", false);
 	spec_read_replicas(L, c, extra_at, true, &set);
-	read_record(L, c, extra_at - 1, &assignment_type, &a);
+	spec_read_record(L, c, extra_at - 1, &assignment_type, &a);
 	struct str target = a.target_id;
 	a.target_id = STR_LIT("");
 	if (c->is_of_workers) {
@@ -649,7 +462,7 @@ static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 static LUA_JUMPS void add_pending(lua_State *L, struct spec_cluster *c)
 {
 	static const char *const names[] = { "member", "partitions", "copies", "leads", NULL };
-	check_item(L, c, "pending", "a table");
+	spec_check_item(L, c, "pending", "a table");
 	for (const char *const *name = names; *name; name++)
 		spec_check_type(L, -1, "a plan", *name, name == names ? VIEW_TYPE_TEXT : VIEW_TYPE_INTEGER);
 	const int at = lua_gettop(L);
@@ -662,7 +475,7 @@ static LUA_JUMPS void add_pending(lua_State *L, struct spec_cluster *c)
 	lua_getfield(L, at, "copies");
 	lua_getfield(L, at, "leads");
 	all[n] = (struct view_pending){
-		.member = field_text(L, c, at, "member", ""),
+		.member = spec_field_text(L, c, at, "member", ""),
 		.partitions = (uint32_t)luaL_optinteger(L, at + 1, 0),
 		.copies = (uint32_t)luaL_optinteger(L, at + 2, 0),
 		.leads = (uint32_t)luaL_optinteger(L, at + 3, 0),
@@ -674,17 +487,17 @@ static LUA_JUMPS void add_pending(lua_State *L, struct spec_cluster *c)
 static LUA_JUMPS void add_server(lua_State *L, struct spec_cluster *c)
 {
 	static const char *const names[] = { "id", "voter", "leader", "alive", NULL };
-	check_item(L, c, "servers", "a table");
+	spec_check_item(L, c, "servers", "a table");
 	const int at = lua_gettop(L);
 	spec_check_type(L, at, "a server", "id", VIEW_TYPE_TEXT);
 	spec_check_record(L, c, at, "a server", names);
 	if (c->view.server_count == SPEC_SERVERS_MAX)
 		luaL_error(L, "a cluster has at most %d servers", SPEC_SERVERS_MAX);
 	c->servers[c->view.server_count++] = (struct view_server){
-		.id = field_text(L, c, at, "id", ""),
-		.voter = field_flag(L, at, "voter", true),
-		.leader = field_flag(L, at, "leader", false),
-		.alive = field_flag(L, at, "alive", true),
+		.id = spec_field_text(L, c, at, "id", ""),
+		.voter = spec_field_flag(L, at, "voter", true),
+		.leader = spec_field_flag(L, at, "leader", false),
+		.alive = spec_field_flag(L, at, "alive", true),
 	};
 }
 
@@ -749,8 +562,8 @@ static LUA_JUMPS void read_settings(lua_State *L, struct spec_cluster *c, int in
 static LUA_JUMPS void read_overview(lua_State *L, struct spec_cluster *c)
 {
 	const struct fsm_report_key no_partition = { .kind = FSM_REPORT_PARTITION_STATS };
-	c->lacks_load = !field_flag(L, 1, "has_load", true);
-	if (field_flag(L, 1, "has_load", false)) { /* The table remembers that it has had a report. */
+	c->lacks_load = !spec_field_flag(L, 1, "has_load", true);
+	if (spec_field_flag(L, 1, "has_load", false)) { /* The table remembers that it has had a report. */
 		(void)fsm_reports_put(c->view.reports, no_partition, "", 1, 0);
 		(void)fsm_reports_put(c->view.reports, no_partition, "", 0, 0);
 	}
@@ -761,13 +574,13 @@ static LUA_JUMPS void read_overview(lua_State *L, struct spec_cluster *c)
 
 void spec_read_description(lua_State *L, struct spec_cluster *c)
 {
-	c->view.leader = field_text(L, c, 1, "leader", "n1");
+	c->view.leader = spec_field_text(L, c, 1, "leader", "n1");
 	fsm_settings_default(c->view.settings);
 	fsm_fleet_inherit(&c->view.fleet, STR_LIT(""), STR_LIT(""));
 	read_settings(L, c, 1);
 	read_overview(L, c);
 	spec_each(L, c, 1, "servers", add_server);
-	spec_each(L, c, 1, "members", add_member);
+	spec_each(L, c, 1, "members", spec_add_member);
 	spec_each(L, c, 1, "topics", add_topic);
 	if (c->topics.len)
 		qsort(c->topics.data, c->topics.len / sizeof(struct spec_topic), sizeof(struct spec_topic),
@@ -785,13 +598,13 @@ static LUA_JUMPS void distrust_first_replica(lua_State *L, struct spec_cluster *
 	const int at = lua_gettop(L);
 	struct fsm_replicas set;
 	struct fsm_partition p;
-	if (field_text(L, c, at, "owner_id", "").len > 0 || lua_getfield(L, at, "leader_epoch") == LUA_TNIL)
+	if (spec_field_text(L, c, at, "owner_id", "").len > 0 || lua_getfield(L, at, "leader_epoch") == LUA_TNIL)
 		return;
 	spec_read_replicas(L, c, at, true, &set);
 	lua_getfield(L, at, "partition");
 	if (set.count == 0 || set.items[0].in_sync || set.items[0].eligible ||
-	    fsm_get_partition(c->view.txn, field_text(L, c, at, "topic", ""), (uint32_t)lua_tointeger(L, -1), &p) !=
-	        0 ||
+	    fsm_get_partition(c->view.txn, spec_field_text(L, c, at, "topic", ""), (uint32_t)lua_tointeger(L, -1),
+	                      &p) != 0 ||
 	    p.leader.len > 0)
 		return;
 	spec_state_integer(L, c, view_replica_key(p.at.topic, (uint32_t)p.at.partition, STR_LIT("")), "first_epoch", 2);
@@ -806,8 +619,8 @@ void spec_complete_assignments(lua_State *L, struct spec_cluster *c)
 
 static LUA_JUMPS void stop_if_described(lua_State *L, struct spec_cluster *c)
 {
-	if (lua_istable(L, -1) && field_flag(L, lua_gettop(L), "stopping", false))
-		spec_stop_worker(L, c, field_text(L, c, lua_gettop(L), "id", ""));
+	if (lua_istable(L, -1) && spec_field_flag(L, lua_gettop(L), "stopping", false))
+		spec_stop_worker(L, c, spec_field_text(L, c, lua_gettop(L), "id", ""));
 }
 
 void spec_stop_described(lua_State *L, struct spec_cluster *c, int table)
@@ -833,6 +646,6 @@ void spec_read_changes(lua_State *L, struct spec_cluster *c, int index)
 	static const char *const fields[] = { "members", "topics", "settings", NULL };
 	spec_check_fields(L, index, "with", fields);
 	read_settings(L, c, index);
-	spec_each(L, c, index, "members", add_member);
+	spec_each(L, c, index, "members", spec_add_member);
 	spec_each(L, c, index, "topics", add_topic);
 }

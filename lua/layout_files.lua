@@ -97,7 +97,7 @@ end
 
 ---Returns a function that writes a dump with the members and assignments of a cluster, and the changed policies.
 ---@param others veena.DumpEntry[]
----@return fun(cluster: table, changed: table<string, userdata>): string
+---@return fun(cluster: table, changed: table<string, userdata>, topic_labels: table?): string
 function layout_files.dump_writer(others)
   return function(cluster, changed, topic_labels)
     local entries = {}

@@ -115,13 +115,18 @@ describe("an edited policy", function()
     ["plan.is_over = true"] = 0,
     ["plan.is_over = true plan:repair_and_drain() plan.is_over = nil"] = 6,
     ["plan.frozen = true plan:repair_and_drain() plan.frozen = nil"] = 6,
+    ["plan.is_early = true"] = 0,
+    ["plan.slots = 2 require('lib.balance_model').move(plan, plan:partition('t', 0), plan.by_id.a, plan.by_id.b)"] = 2,
+    ["assert(plan.options.mine) plan.frozen = plan.calls == 1"] = 0,
     ["plan.improve = function() end"] = 0,
     ["plan.options.frozen = true"] = 0,
     ["plan.frozen = require('lib.balance_model').count(plan, plan.by_id.a, 't') == 18"] = 0,
     ["plan.frozen = plan:count(plan.by_id.a, 't') == 18"] = 0,
   } do
     it("can still steer the rebalance: " .. line, function()
-      local layout = layout_with [[prepare = function(plan) return plan.options end,
+      local layout = layout_with [[prepare = function(plan)
+          plan.frozen, plan.calls, plan.options.mine = false, 1, 1
+        end,
         accepts = function(plan) return not (plan.frozen or plan.options.frozen) end]]
       local policy = edited("rebalance", "  plan:repair_and_drain()", line)
       assert.equal(moves, #veena.try(policy, c, { layout = layout }).intents)

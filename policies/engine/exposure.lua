@@ -134,7 +134,7 @@ function exposure.new(plan)
       exposed[name] = COPIED[name](plan)
       return exposed[name]
     end
-    return plan.policy_values and rawget(plan.policy_values, name)
+    return nil
   end)
   return exposed
 end

@@ -279,7 +279,7 @@ function hooks.compile(plan, given)
   for _, row in ipairs(HOOKS) do
     local name = row[1] --[[@as string]]
     if given[name] then
-      goal[name] = wrap(plan, goal, given[name], name, row[2] --[[@as function]], row[3], row[4])
+      rawset(goal, name, wrap(plan, goal, given[name], name, row[2] --[[@as function]], row[3], row[4]))
       goal.has_hooks = true
     end
   end

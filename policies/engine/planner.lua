@@ -217,7 +217,7 @@ end
 
 ---@type fun(plan: engine.Plan, goal: engine.Goal, cause: engine.Cause, is_transfers: boolean?): boolean?
 local function may_run(plan, goal, cause, is_transfers)
-  if plan.is_over or plan.policy_values and rawget(plan.policy_values, "is_over") then
+  if plan.is_over then
     return false
   elseif is_transfers then
     return plan.slots.transfers > 0 and not causes.are_transfers_held(plan, cause)

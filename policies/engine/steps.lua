@@ -8,6 +8,20 @@ local steps = {}
 
 local PLAN_KEY = "the engine's plan" -- as in exposure.lua, which a plan without hooks does not load
 
+---The policy and the hooks may add options for each other, which the hooks' copy would not show.
+---@type fun(plan: engine.Plan): engine.Options
+local function share_options(plan)
+  if plan.exposed then
+    for name, value in pairs(rawget(plan.exposed, "options") or {}) do
+      if plan.options[name] == nil then
+        plan.options[name] = value
+      end
+    end
+    plan.exposed.options = plan.options
+  end
+  return plan.options
+end
+
 ---The fields that the engine now keeps elsewhere.
 ---@type table<string, fun(plan: engine.Plan): any>
 local GETTERS = {
@@ -25,60 +39,58 @@ local GETTERS = {
     end
     return members
   end,
-  options = function(plan) -- The policy may add an option for a hook, which a copy would not show.
-    if plan.exposed then
-      plan.exposed.options = plan.options
-    end
-    return plan.options
-  end,
+  intents = function(plan) return plan.intents or {} end,
+  options = share_options,
   [PLAN_KEY] = function(plan) return plan end,
 }
 
 -- A stored policy may keep its own values under these names, which were free.
 local IS_NEW = { budget = true, outcome = true, flight = true, cause = true, groups = true, holdings = true,
-  lightest = true, exposed = true, policy_values = true }
+  lightest = true, exposed = true }
+-- The fields that limit a decision, and are usually nil.
+local IS_SWITCH = { is_over = true, is_early = true, pool = true, why_empty = true }
 
----Passes on what the policy has written to the engine's fields. Its other values stay where they are.
----@type fun(plan: engine.Plan, values: table, methods: table<string, function>)
-local function apply_writes(plan, values, methods)
-  for name, value in pairs(values) do
-    if plan.slots and (name == "slots" or name == "transfers") then
-      plan.slots[name == "slots" and "moves" or name] = value
-      values[name] = nil
-    elseif plan[name] ~= nil and not (IS_NEW[name] or methods[name] or name == "is_over") then
-      plan[name] = value
-      values[name] = nil
-    end
-  end
+---@type fun(plan: engine.Plan, name: any): boolean
+local function is_engine_field(plan, name)
+  return IS_SWITCH[name] or plan[name] ~= nil and not IS_NEW[name]
 end
 
 ---Each of `functions` becomes a method, and gets the engine's plan as its first argument.
 ---@type fun(plan: engine.Plan, functions: table<string, function>): table
 function steps.new(plan, functions)
-  local values = {}
   local methods = {}
-  plan.policy_values = values
-  ---@type fun(run: function): function
-  local function as_method(run)
-    return function(_, ...)
-      if next(values) ~= nil then
-        apply_writes(plan, values, functions)
-      end
-      return run(plan, ...)
-    end
-  end
-  plan.cluster:expose(values, function(_, name)
-    if functions[name] then
-      methods[name] = methods[name] or as_method(functions[name])
+  local values = plan.exposed or {} -- The policy's own values are in the same table as those of the hooks.
+  local function read(_, name)
+    local run = functions[name]
+    if run then
+      methods[name] = methods[name] or function(_, ...) return run(plan, ...) end
       return methods[name]
     elseif GETTERS[name] then
       return GETTERS[name](plan)
-    elseif plan[name] ~= nil and not IS_NEW[name] then
+    elseif is_engine_field(plan, name) then
       return plan[name]
     end
-    return plan.exposed and rawget(plan.exposed, name)
-  end)
-  return values
+    return rawget(values, name)
+  end
+  local function write(_, name, value)
+    if functions[name] then
+      methods[name] = value
+    elseif name == "slots" and plan.slots then
+      plan.slots.moves = value
+    elseif name == "transfers" and plan.slots then
+      plan.slots.transfers = value
+    elseif name == "options" then
+      plan.options = value
+      values.options = value
+    elseif is_engine_field(plan, name) then
+      plan[name] = value
+    else
+      values[name] = value
+    end
+  end
+  local proxy = {}
+  plan.cluster:expose(proxy, read, write)
+  return proxy
 end
 
 return steps

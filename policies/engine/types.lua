@@ -13,7 +13,6 @@
 ---@field options engine.Options
 ---@field extra engine.Extra
 ---@field budget engine.Budget
----@field policy_values? table what an edited policy has written to its plan; see steps.lua
 
 ---What the caller of the engine adds to its parameters. Apart from `calm`, only compat/options.lua and the test kit do.
 ---@class engine.Extra

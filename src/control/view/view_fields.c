@@ -247,8 +247,8 @@ static LUA_JUMPS int index_partition(lua_State *L)
 }
 
 /* expose(object) prepares a member or a partition of the engine for the hooks of a pushed layout.
- * expose(object, index) makes the function `index` supply the fields that a table lacks. Unlike setmetatable, it does
- * not make the sandbox watch every call of the run. */
+ * expose(object, index, newindex) gives a table these functions as metamethods; the last may be missing. Unlike
+ * setmetatable, it does not make the sandbox watch every call of the run. */
 static LUA_JUMPS int view_expose(lua_State *L)
 {
 	const int object = 2;
@@ -256,8 +256,15 @@ static LUA_JUMPS int view_expose(lua_State *L)
 	luaL_checktype(L, object, LUA_TTABLE);
 	if (lua_getmetatable(L, object))
 		return 0;
-	if (lua_gettop(L) == object + 1 && lua_isfunction(L, -1)) {
+	if (lua_isfunction(L, object + 1)) {
+		const int newindex = object + 2;
+		lua_settop(L, newindex);
+		lua_pushvalue(L, object + 1);
 		set_index(L, object);
+		if (lua_isfunction(L, newindex) && lua_getmetatable(L, object)) {
+			lua_pushvalue(L, newindex);
+			lua_setfield(L, -2, "__newindex");
+		}
 		return 0;
 	}
 	if (!v->sb)

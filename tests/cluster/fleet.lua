@@ -12,7 +12,8 @@
 --   servers    Only for Fleet.case: a count, by default 1, or the options of harness.new. With a count, the servers
 --              own no partitions and keep their Raft leader through a pause of the machine.
 --   node       The server that gets the fleet's requests. The default is the Raft leader.
---   timeouts   false sets the failure timers to an hour, so that the scripted brokers need no heartbeats.
+--   timeouts   false sets the failure timers to an hour, so that the scripted brokers need no heartbeats. The review
+--              of a liveness policy simulates those timers, so avoid it there.
 --   settings   Cluster settings.
 --   paused     The controllers to pause, such as { "rebalance" }.
 --   brokers    Scripted brokers (fleet/broker.lua): a count, for b1, b2 and so on, or a list of ids.

@@ -51,7 +51,8 @@ end
 function folder.setup(c)
 	local sh = folder.write(c)
 	local topic = { name = "t", partitions = 4, replicas = 3 }
-	return Fleet.build(c, { timeouts = false, brokers = 4, topics = { topic } }).node, sh
+	local settings = { dead_after_s = 120, failover_after_s = 120 }
+	return Fleet.build(c, { settings = settings, brokers = 4, topics = { topic } }).node, sh
 end
 
 -- Returns the newest version of each kind that has one.

@@ -13,7 +13,7 @@ describe("a dry run", function()
 		node:stop()
 		sh:ok("veena export --drop --data n1 fsm.db")
 		node:start():wait_ready()
-		Fleet.build(c, { timeouts = false, brokers = { "b7" } })
+		Fleet.build(c, { timeouts = false, settings = { failover_after_s = 600 }, brokers = { "b7" } })
 		sh:ok("veena topics create orders --partitions 4 && veena topics create audit --partitions 4 && "
 			.. "veena topics create copy --parent orders && veena policy set rebalance tolerance=0.2 && "
 			.. "veena policy set rebalance tolerance=0.3")

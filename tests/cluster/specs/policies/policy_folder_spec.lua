@@ -213,7 +213,7 @@ describe("the review of a scripted push", function()
 	harness.case("finds the few brokers that a rule is about, and counts the others #extended",
 		folder.options(), function(c)
 		local node, sh = c:leader(), folder.write(c)
-		local fleet = Fleet.build(c, { timeouts = false })
+		local fleet = Fleet.build(c, { settings = { dead_after_s = 120, failover_after_s = 120 } })
 		for i = 1, 24 do
 			fleet:add_broker(("b%02d"):format(i),
 				{ tags = { host = "h" .. i, rack = "r" .. i % 12, spot = i > 21 and "yes" or nil } })

@@ -50,7 +50,7 @@ describe("the table that hooks get", function()
 
   it("keeps them in an election", function()
     local replicated = cluster("abc", "a", { topics = { { name = "t", partitions = 1, replicas = 3 } },
-      assignments = { { topic = "t", partition = 0, replicas = { { id = "a" }, { id = "b" }, { id = "c" } } } } })
+      assignments = { { topic = "t", partition = 0, owner_id = "a", replicas = { "a", "b", "c" } } } })
     local layout = layout_with[[prepare = function(plan) plan.topics, plan.work = { b = 1, c = 0 }, "none" end,
       leader_cost = function(plan, _, m) return plan.topics[m.id] or 2 end]]
     local r = veena.try(layout, replicated:after{ dead = { "a" }, seconds = 60 }, { assignment = "t/0" })

@@ -3,7 +3,7 @@
 
 local causes = {}
 
----@alias engine.CauseName "repair"|"replica_count"|"drain"|"pool"|"urgent_goal"|"full_disk"|"goal"|"balance"
+---@alias engine.CauseName "repair"|"rebuild"|"replica_count"|"drain"|"pool"|"urgent_goal"|"full_disk"|"goal"|"balance"
 
 ---@class engine.Cause
 ---@field name engine.CauseName
@@ -41,6 +41,9 @@ causes.BY_NAME = {
   -- A replica is missing, stalled, or on a member that has been dead for replace_dead_after_s.
   repair = { name = "repair", label = "repair", is_urgent = true, has_last_resort = true,
     waits_for = {}, waives = URGENT_WAIVERS },
+  -- A goal forbids a replica on a dead member. That is a repair too, but one that the layout has asked for.
+  rebuild = { name = "rebuild", is_urgent = true,
+    waits_for = { calm = true, recovery = true, pins = true }, waives = URGENT_WAIVERS },
   -- The topic's number of replicas was raised.
   replica_count = { name = "replica_count", label = "replica count", is_urgent = true, has_last_resort = true,
     waits_for = {}, waives = URGENT_WAIVERS },

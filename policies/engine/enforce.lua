@@ -99,15 +99,28 @@ local function correct(plan, complaint)
   drafts.commit(plan, queue)
 end
 
----Moves the replicas that the current goal forbids.
----@type engine.Search
-function enforce.rule(plan)
+---Moves the replicas that the current goal forbids, either those on live members or those on dead ones.
+---@type fun(plan: engine.Plan, is_alive: boolean)
+local function move_forbidden(plan, is_alive)
   local goal = plan.goal
   correct(plan, {
     hook = "forbids",
     problem = goal.problem or ("is forbidden by the goal " .. goal.name),
-    cost = function(p, m) return goal.forbids(plan, p, m, m) and 1 or 0 end,
+    cost = function(p, m) return m.alive == is_alive and goal.forbids(plan, p, m, m) and 1 or 0 end,
   })
+end
+
+---@type engine.Search
+function enforce.rebuild(plan)
+  move_forbidden(plan, false)
+  if plan.slots.is_reserved then
+    slots.close(plan) -- Balancing must not take the slots that a deferred rebuild waits for.
+  end
+end
+
+---@type engine.Search
+function enforce.rule(plan)
+  move_forbidden(plan, true)
 end
 
 ---Moves replicas to members where the current goal's `cost` is lower.

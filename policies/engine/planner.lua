@@ -227,9 +227,14 @@ local function may_run(plan, goal, cause, is_transfers)
 end
 
 ---Runs one search of a goal. The goals before `position` may object to its changes.
----@type fun(plan: engine.Plan, goal: engine.Goal, position: integer, run: engine.Search, is_transfers: boolean?)
-local function run_step(plan, goal, position, run, is_transfers)
-  local cause = causes.BY_NAME[goal.cause or "goal"]
+---@param plan engine.Plan
+---@param goal engine.Goal
+---@param position integer
+---@param run engine.Search
+---@param is_transfers boolean?
+---@param cause engine.Cause? by default the goal's own
+local function run_step(plan, goal, position, run, is_transfers, cause)
+  cause = cause or causes.BY_NAME[goal.cause or "goal"]
   if not may_run(plan, goal, cause, is_transfers) then
     return
   elseif budget.is_pass_spent(plan.budget) then
@@ -273,12 +278,28 @@ function planner.repair_and_drain(plan)
   run_step(plan, plan.goals[1], 1, constraints.run)
 end
 
----Moves the replicas that the goal forbids. It plans from the first position, so that only other rules can object.
+---@type fun(plan: engine.Plan): boolean
+local function has_dead_holder(plan)
+  for _, m in ipairs(plan.members) do
+    if not m.alive and m.singles + m.replicas > 0 then
+      return true
+    end
+  end
+  return false
+end
+
+---Moves the replicas that the goal forbids, those of dead members first. It plans from the first position, so that
+---only other rules can object.
 ---@type fun(plan: engine.Plan, goal: engine.Goal)
 function planner.move_forbidden(plan, goal)
-  if goal.is_hard and not plan.is_over then
-    run_step(plan, goal, 1, require("engine.enforce").rule)
+  if not goal.is_hard or plan.is_over then
+    return
   end
+  local enforce = require "engine.enforce"
+  if has_dead_holder(plan) then
+    run_step(plan, goal, 1, enforce.rebuild, false, causes.BY_NAME.rebuild)
+  end
+  run_step(plan, goal, 1, enforce.rule)
 end
 
 ---Lowers the goal's cost, or evens out what it balances.

@@ -23,7 +23,7 @@ local function draw_member(d, traits, number)
 		m.features = { "load" }
 	end
 	if d:chance(traits.trouble) then
-		local state = d:roll(6)
+		local state = traits.has_no_deaths and 2 + d:roll(4) or d:roll(6)
 		m.status = state <= 2 and "dead" or nil
 		m.last_heartbeat = state <= 2 and NOW - d:pick{ 30, 500 } or nil
 		m.draining = state == 2 or state == 3 or state == 4

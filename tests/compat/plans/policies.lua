@@ -116,5 +116,8 @@ return function(tree)
 		local request = '{ goals = { "sites" }, meets_rules = true, fill = { "b002" } }'
 		return { rebalance = veena.policy{ source = API .. ('return require("engine.minimal")(%s)'):format(request) } }
 	end)
+	for _, set in ipairs(sets) do -- Since 0.7.0, a goal's rebuild of a dead member is a repair.
+		set.has_no_deaths = set.name == "forbids" or set.name:find("/spot$") or set.name:find("/strict_sites$")
+	end
 	return sets
 end

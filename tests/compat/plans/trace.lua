@@ -63,8 +63,8 @@ local function elect_and_place(name, policies, c)
 	end
 end
 
-local function disturb(d, name, policies, c, pass)
-	local id, event = d:pick(c:members()).id, d:roll(5)
+local function disturb(d, name, policies, c, pass, has_no_deaths)
+	local id, event = d:pick(c:members()).id, has_no_deaths and 1 + d:roll(4) or d:roll(5)
 	if event == 1 then
 		c:after({ dead = { id }, seconds = 130 }, true)
 	elseif event == 2 then
@@ -88,7 +88,7 @@ local function run(name, policies, description, options)
 	for pass = 1, options.passes do
 		local at = name .. ", pass " .. pass
 		if options.disturbs and pass <= 6 and d:chance(30) then
-			disturb(d, at, policies, c, pass)
+			disturb(d, at, policies, c, pass, options.has_no_deaths)
 		end
 		local r = decide(at, policies, "rebalance", c, {})
 		local completes = not (options.disturbs and d:chance(30))
@@ -106,7 +106,8 @@ function parts.small()
 	for number, set in ipairs(sets) do
 		local policies = complete(set.make())
 		for seed = number * 1000 + 1, number * 1000 + seeds do
-			run(set.name .. ", seed " .. seed, policies, fleets.draw_brokers(seed), { passes = 14, disturbs = true })
+			run(set.name .. ", seed " .. seed, policies, fleets.draw_brokers(seed, { has_no_deaths = set.has_no_deaths }),
+				{ passes = 14, disturbs = true, has_no_deaths = set.has_no_deaths })
 		end
 	end
 end

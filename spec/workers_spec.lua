@@ -169,6 +169,18 @@ describe("a described group of workers", function()
   end)
 end)
 
+describe("a worker that crashes in a simulation", function()
+  for name, scenario in pairs{ ["by default"] = {}, ["after a short wait"] = { wait_s = 3 },
+    ["with realistic workers"] = { brokers = {} } } do
+    it("gets its share again once its delay has ended, " .. name, function()
+      scenario.crash = { "a" }
+      local report, final = veena.simulate({}, group(ABC, ABC, 30), scenario)
+      assert.same({ a = 10, b = 10, c = 10 }, final:holders("jobs"))
+      assert.same({ true, "up" }, { report.converged, report.after.members[1].state })
+    end)
+  end
+end)
+
 describe("a shard's load", function()
   local function move_and_report(b, seconds)
     b:apply{ { topic = "jobs", partition = 0, to = "b" } }

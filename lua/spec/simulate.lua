@@ -108,6 +108,22 @@ local function wait(run, seconds)
   until run.now_s >= stop
 end
 
+---A worker that has crashed gets no shards until its delay ends, so an earlier rebalance would find nothing to do.
+---@param c table cluster
+---@param crashed string[]
+---@return number seconds until the last of these workers takes shards again
+local function remaining_delay_s(c, crashed)
+  local evidence = c:evidence()
+  local longest_s = 0
+  for _, id in ipairs(crashed) do
+    local delay = evidence[id] and evidence[id].delay
+    if delay and delay.active and c:member(id).kind == "worker" then
+      longest_s = math.max(longest_s, delay.for_s - delay.age_s + 1)
+    end
+  end
+  return longest_s
+end
+
 local function validate(scenario)
   for name in pairs(scenario) do
     if not FIELDS[name] then
@@ -230,6 +246,10 @@ return function(policies, c, scenario)
       restart_members(run, selected.restart, scenario, site_tag)
     end
     wait(run, scenario.wait_s or 0)
+    local delay_s = remaining_delay_s(run.cluster, selected.crash)
+    if delay_s > 0 and not scenario.run_s then
+      wait(run, delay_s)
+    end
     report.converged = run:settle{ passes = scenario.passes, run_s = scenario.run_s }
   end
   report.after = score(run, run.cluster, site_tag)

@@ -78,6 +78,17 @@ describe("a description", function()
       assert.is_false(t.cluster:assignment("t", 0).replicas[2].in_sync)
       assert.is_true(t:recover("n1"):advance(5).cluster:assignment("t", 0).replicas[2].in_sync)
     end)
+
+    it("has a broker that counts as down while it is " .. state .. " beside its server", function()
+      local c = veena.cluster{ servers = { { id = "n1" }, { id = "n2" }, { id = "n3" } },
+        topics = { { name = "t", partitions = 1 } }, assignments = { { topic = "t", partition = 0, leader = "n1" } },
+        members = { "a", { id = "n1", last_features = { "lease" }, beside = state } } }
+      local report = veena.simulate({}, c)
+      assert.same({ "down", "down" }, { report.before.members[2].state, report.after.members[2].state })
+      assert.equal(1, report.after.offline)
+      report = veena.simulate({}, c, { restart = { "n1" } })
+      assert.same({ "up", 0 }, { report.after.members[2].state, report.after.offline })
+    end)
   end
 
   it("gives a shard the last of its assignments", function()

@@ -15,7 +15,7 @@ local controller = require "veena.spec.controller"
 ---@return veena.MemberScore
 local function new_row(c, m, site_tag)
   local stats = m.stats or {}
-  local down = m.status ~= "alive" or m.silent_s >= c:setting("failover_after_s")
+  local down = m.status ~= "alive" or m.silent_s >= c:setting("failover_after_s") or controller.is_broker_down(c, m.id)
   return { id = m.id, site = m.tags[site_tag] or m.labels[site_tag], replicas = 0, leaders = 0, bytes = 0,
     state = down and "down" or m.draining and "draining" or m.placeable and "up" or "cordoned",
     disk = stats.bytes and (stats.capacity or 0) > 0 and stats.bytes / stats.capacity or nil }

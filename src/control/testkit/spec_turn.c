@@ -272,6 +272,17 @@ static LUA_JUMPS int has_lost_worker(lua_State *L)
 	return 1;
 }
 
+/* controller.is_broker_down(cluster, id). The `status` of a server says nothing about the broker beside it. */
+static LUA_JUMPS int is_broker_down(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	struct fsm_broker broker = { 0 };
+	if (fsm_get_broker(v->txn, str_of(luaL_checkstring(L, 2)), &broker) != 0)
+		return luaL_error(L, "the state could not be read");
+	lua_pushboolean(L, broker.beside && broker.status != FSM_BROKER_ACTIVE);
+	return 1;
+}
+
 static LUA_JUMPS int open_controller(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
@@ -279,6 +290,7 @@ static LUA_JUMPS int open_controller(lua_State *L)
 		{ "dismiss_workers", dismiss_workers },
 		{ "has_lost_worker", has_lost_worker },
 		{ "has_recovery_hold", has_recovery_hold },
+		{ "is_broker_down", is_broker_down },
 		{ "label", spec_label },
 		{ "register_members", spec_register_members },
 		{ "set_load", spec_set_load },

@@ -99,6 +99,13 @@ describe("a description", function()
     assert.same({ "b", "a" }, { c:assignment("t", 0).leader, c:assignment("t", 1).leader })
   end)
 
+  it("refuses a malformed partition of a shard, even if another assignment follows", function()
+    assert.error_matches(function()
+      veena.cluster{ members = { { id = "a", kind = "worker" } }, topics = { { name = "t", partitions = 1 } },
+        assignments = { { topic = "t", partition = "x", leader = "a" }, { topic = "t", partition = 0, leader = "a" } } }
+    end, "partition: expected an integer")
+  end)
+
   it("has a ledger that the next report of an ideal broker settles", function()
     local d = describe_cluster()
     d.members[1].stats = { bytes = 5, capacity = 9 }

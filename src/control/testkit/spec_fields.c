@@ -163,7 +163,13 @@ void spec_push_last_assignments(lua_State *L)
 	const int last = lua_gettop(L);
 	for (lua_Integer i = (lua_Integer)lua_rawlen(L, list); i > 0; i--) {
 		if (lua_rawgeti(L, list, i) == LUA_TTABLE && lua_getfield(L, last + 1, "topic") == LUA_TSTRING) {
-			lua_getfield(L, last + 1, "partition");
+			int is_valid = lua_getfield(L, last + 1, "partition") == LUA_TNIL;
+			if (lua_type(L, -1) == LUA_TNUMBER)
+				(void)lua_tointegerx(L, -1, &is_valid);
+			if (!is_valid) { /* The item stays, so that reading it reports the error. */
+				lua_settop(L, last);
+				continue;
+			}
 			const char *key = lua_pushfstring(L, "%s/%I", lua_tostring(L, -2), lua_tointeger(L, -1));
 			if (lua_getfield(L, last, key) == LUA_TNIL) {
 				lua_pushvalue(L, last + 1);

@@ -1,4 +1,4 @@
--- The rebuild of a dead broker's replicas by a goal that forbids it.
+-- Repairs: what they wait for, and the order in which they start.
 
 local veena = require "veena.spec"
 
@@ -98,5 +98,105 @@ describe("a goal's rebuild of a dead broker", function()
     assert.equal(0, count_rebuilds(with_dead_b1(function(description)
       description.members[1].maintenance = { reason = "a new kernel" }
     end)))
+  end)
+end)
+
+describe("the order of repairs", function()
+  local rebuilds = veena.shipped("rebalance", { replace_dead_after_s = 60 })
+
+  -- x and y are dead spot instances. Each set lists a partition's members, the leader first; "a>b" is a copy to b that
+  -- replaces a. A number at its end is the partition's size.
+  local function fleet(topics, settings)
+    local description = { members = {}, topics = {}, assignments = {}, settings = settings }
+    for id in ("abcdefxy"):gmatch(".") do
+      table.insert(description.members, { id = id, tags = { spot = id >= "x" and "yes" or "no" } })
+    end
+    for _, topic in ipairs(topics) do
+      table.insert(description.topics, { name = topic.name, partitions = #topic, replicas = topic.replicas or 3,
+        min_in_sync = topic.min_in_sync })
+      for i, set in ipairs(topic) do
+        local a = { topic = topic.name, partition = i - 1, owner_id = set:sub(1, 1), replicas = {} }
+        for word in set:gmatch("[%a>]+") do
+          local from, to = word:match("(.)>(.)")
+          table.insert(a.replicas, to and { id = to, in_sync = false, coming = true, replaces = from } or word)
+        end
+        a.stats = set:find("%d") and { bytes = tonumber(set:match("%d+")) }
+        table.insert(description.assignments, a)
+      end
+    end
+    return veena.cluster(description):after{ seconds = 100, dead = { "x", "y" }, silent = { "x", "y" } }
+  end
+
+  local function many(name, count, ...)
+    local topic, sets = { name = name, min_in_sync = 2 }, { ... }
+    for i = 1, count do
+      topic[i] = sets[i % #sets + 1]
+    end
+    return topic
+  end
+
+  local function list_copies(r)
+    local names = {}
+    for _, intent in ipairs(r.intents) do
+      names[#names + 1] = intent.to and intent.topic or nil
+    end
+    return table.concat(names, " ")
+  end
+
+  it("is by rejected writes and then by working replicas, across members and topics", function()
+    local c = fleet({ many("a_safe", 40, "a b x", "b c y", "c d"), { name = "b_single", "d x y" },
+      { name = "c_strict", min_in_sync = 3, "e f x" }, { name = "d_lost", min_in_sync = 2, "f" } }, { max_moves = 5 })
+    assert.equal("d_lost c_strict b_single a_safe a_safe", list_copies(veena.try(rebuilds, c)))
+  end)
+
+  it("holds for a goal's rebuilds", function()
+    local c = fleet({ many("safe", 100, "a b x", "b c y"), many("worst", 2, "d x y", "e x y") }, { max_moves = 3 })
+    local r = veena.try(veena.shipped("rebalance"), c, { layout = reclaimed })
+    assert.equal("worst worst safe", list_copies(r))
+  end)
+
+  it("finds two endangered partitions among 100,000 #extended", function()
+    local topics = {}
+    for i = 1, 1000 do
+      topics[i] = many(("t%04d"):format(i), 100, "a b x", "b c y", "c d e", "d e f")
+    end
+    topics[333][50], topics[777][7] = "e x y", "f x y"
+    assert.matches("^t0333 t0777 t", list_copies(veena.try(rebuilds, fleet(topics))))
+  end)
+
+  it("is not held up by partitions that have no source or no target", function()
+    local wide = many("no_target", 100, "a b c d e f x")
+    wide.replicas, wide.min_in_sync = 7, 7
+    local c = fleet{ many("no_source", 100, "x y a"), wide, many("safe", 2, "a b x") }
+    assert.equal("safe safe", list_copies(veena.try(rebuilds, c)))
+  end)
+
+  it("keeps smaller moves from taking the bytes that a repair waits for", function()
+    local policy = veena.shipped("rebalance", { replace_dead_after_s = 60, max_bytes = 100 })
+    local topics = { many("large", 1, "a x y 80"), many("moving", 1, "b c x x>d 50"), many("small", 5, "e f x 10") }
+    assert.equal("", list_copies(veena.try(policy, fleet(topics))))
+    table.remove(topics, 2)
+    assert.equal("large small small", list_copies(veena.try(policy, fleet(topics))))
+  end)
+
+  for kind, set in pairs{ drain = "b c d d>e", ["safer repair"] = "b c x x>e" } do
+    it("lets only a partition that rejects writes displace a " .. kind, function()
+      local function plan(waiting)
+        local c = fleet({ many("moving", 1, set), many("waiting", 1, waiting) }, { max_moves = 1 })
+        c = c:after{ draining = { "d" }, silent = { "x", "y" } }
+        local r = veena.try(rebuilds, c)
+        return r.intents, c:apply(r.intents)
+      end
+      assert.same({}, (plan "a f x"))
+      local intents, after = plan "a x y"
+      assert.same({ "moving", "e" }, { intents[1].topic, intents[1].from })
+      assert.same({ 1, "the repair of waiting/0 needs the slot" }, { #intents, intents[1].reason })
+      assert.equal("waiting", list_copies(veena.try(rebuilds, after)))
+    end)
+  end
+
+  it("does not displace the repair of another partition that rejects writes", function()
+    local c = fleet({ many("moving", 1, "b x y x>e"), many("waiting", 1, "a x y") }, { max_moves = 1 })
+    assert.same({}, veena.try(rebuilds, c).intents)
   end)
 end)

@@ -136,10 +136,10 @@ function changes.exchange_leaders(plan, p, back, reason)
   changes.transfer(plan, back, from, describe_second_half(p))
 end
 
----Aborts an optional move in flight, if only that lets `move` start in the next pass. Returns true if it has done so.
----@type fun(plan: engine.Plan, move: engine.Move): boolean
-function changes.displace(plan, move)
-  local displaced = slots.displace(plan, move)
+---Aborts a move in flight, if only that lets `move` start in the next pass. Returns true if it has done so.
+---@type fun(plan: engine.Plan, move: engine.Move, is_critical: boolean?): boolean
+function changes.displace(plan, move, is_critical)
+  local displaced = slots.displace(plan, move, is_critical)
   if not displaced then
     return false
   end

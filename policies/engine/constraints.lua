@@ -8,6 +8,7 @@ local drafts = require "engine.drafts"
 local model = require "engine.model"
 local needs = require "engine.needs"
 local outcome = require "engine.outcome"
+local repairs = require "engine.repairs"
 local search = require "engine.search"
 local slots = require "engine.slots"
 local survey = require "engine.survey"
@@ -15,21 +16,22 @@ local survey = require "engine.survey"
 local constraints = {}
 
 local CAUSES = causes.BY_NAME
-local LACKING = 500 -- under-replicated partitions to take in order of urgency, before a random sample
+local LACKING = 500 -- partitions of raised topics to take in order of their replicas, before a random sample
 
 ---@alias engine.NeedSource fun(plan: engine.Plan, queue: engine.Queue)
 
+---The replicas that a topic's higher count asks for were never there, so adding them is not a repair.
 ---@type engine.NeedSource
-local function list_missing(plan, queue)
+local function list_raised(plan, queue)
   local is_listed = {}
   ---@type engine.Visitor
   local function add(p)
     local count = #p.record.replicas
     local wanted = plan.topics[p.topic].replicas
-    if count < wanted and not is_listed[p] then
+    if count < wanted and p.record.raised and not is_listed[p] then
       is_listed[p] = true
-      local cause = p.record.raised and CAUSES.replica_count or CAUSES.repair
-      drafts.add(plan, queue, needs.new(p, nil, cause, ("has %d of %d replicas"):format(count, wanted)))
+      local reason = ("has %d of %d replicas"):format(count, wanted)
+      drafts.add(plan, queue, needs.new(p, nil, CAUSES.replica_count, reason))
     end
   end
   local seen = 0
@@ -37,10 +39,11 @@ local function list_missing(plan, queue)
     seen = seen + 1
     if seen > LACKING or budget.is_half_spent(plan.budget) or not needs.wants_more(plan, queue) then
       break
+    elseif a.raised then
+      add(model.partition(plan, a.topic, a.partition, a))
     end
-    add(model.partition(plan, a.topic, a.partition, a))
   end
-  if seen > 0 and needs.wants_more(plan, queue) then
+  if (seen > LACKING or next(is_listed)) and needs.wants_more(plan, queue) then
     needs.each_listed(plan, queue, survey.read(plan).lacking, add)
   end
 end
@@ -73,23 +76,11 @@ local function list_strays(plan, queue)
   end
 end
 
----@type fun(plan: engine.Plan, m: engine.Member): boolean
-local function is_given_up(plan, m)
-  local limit = plan.options.replace_dead_after_s
-  return limit > 0 and not (m.alive or m.awaits_verdict or m.draining or m.maintenance) and m.silent_s >= limit
-end
-
 ---@type engine.NeedSource
 local function list_departing(plan, queue)
   for m in search.rotate(plan, plan.members) do
-    if not m.alive then
-      if is_given_up(plan, m) then
-        local reason = ("%s has been dead for %d s"):format(m.id, m.silent_s // 1)
-        require("engine.drains").empty(plan, queue, m, CAUSES.repair, reason)
-      end
-      if m.singles + m.replicas > 0 then
-        outcome.wait(plan, "dead_member", m.id, m.singles + m.replicas)
-      end
+    if not m.alive and m.singles + m.replicas > 0 then
+      outcome.wait(plan, "dead_member", m.id, m.singles + m.replicas)
     end
   end
   if queue.drains then
@@ -97,45 +88,20 @@ local function list_departing(plan, queue)
   end
 end
 
----Returns the replicas that have been out of sync without progress for replace_dead_after_s.
----@type fun(plan: engine.Plan): { topic: string, partition: integer, id: string, stalled_s: integer }[]
-local function read_stalled(plan)
-  local limit = plan.options.replace_dead_after_s
-  if limit > 0 then
-    return plan.cluster:stalled(limit)
-  end
-  return {}
-end
-
----A replica that does not catch up is as good as dead, although its member sends heartbeats.
----@type engine.NeedSource
-local function list_stalled(plan, queue)
-  for _, r in ipairs(read_stalled(plan)) do
-    if not needs.wants_more(plan, queue) then
-      break
-    end
-    local p = model.partition(plan, r.topic, r.partition)
-    local from = plan.by_id[r.id]
-    if from and not p.busy then
-      local reason = ("its replica on %s has made no progress for %d s"):format(r.id, r.stalled_s)
-      drafts.add(plan, queue, needs.new(p, from, CAUSES.repair, reason))
-    end
-  end
-end
-
 ---Returns true if there is work to look at even without a free slot: a drain that may be blocked, or a repair that may
 ---displace another move.
 ---@type fun(plan: engine.Plan): boolean
 function constraints.is_pressing(plan)
-  local may_displace = plan.slots.optional[1] ~= nil
-  local replaces_dead = may_displace and plan.options.replace_dead_after_s > 0
   for _, m in ipairs(plan.members) do
-    local may_be_blocked = m.is_trial or m.draining and not plan.flight.is_leaving[m]
-    if may_be_blocked or replaces_dead and not (m.alive or m.awaits_verdict) then
+    if m.is_trial or m.draining and not plan.flight.is_leaving[m] then
       return true
     end
   end
-  return may_displace and (read_stalled(plan)[1] or plan.cluster:lacking(#plan.members)()) ~= nil
+  if plan.slots.optional[1] then
+    return repairs.read(plan).groups[1] ~= nil or plan.cluster:lacking(#plan.members)() ~= nil
+  end
+  local riskiest = plan.slots.needed[1] and repairs.read(plan).groups[1]
+  return riskiest ~= nil and riskiest.rejects_writes
 end
 
 ---@type fun(plan: engine.Plan): boolean
@@ -149,7 +115,7 @@ local function has_draining_member(plan)
   return false
 end
 
-local SOURCES = { list_missing, list_strays, list_departing, list_stalled }
+local SOURCES = { repairs.list_needs, list_raised, list_strays, list_departing }
 
 ---@type engine.Search
 function constraints.run(plan)

@@ -238,6 +238,12 @@ local function rank_again(ranking, m)
   end
 end
 
+---Returns true if only max_bytes keeps a repair from starting, which is the last thing that `immovable` checks.
+---@type fun(need: engine.Need, obstacle: engine.Obstacle?): boolean?
+local function waits_for_bytes(need, obstacle)
+  return obstacle == obstacles.IN_FLIGHT and not need.p.busy and need.cause.is_repair
+end
+
 ---Drafts a move for the need, and counts it in the model. Returns the obstacle, or else nil and the target.
 ---@type fun(plan: engine.Plan, queue: engine.Queue, need: engine.Need): engine.Obstacle?, engine.Member?
 function drafts.add(plan, queue, need)
@@ -245,7 +251,7 @@ function drafts.add(plan, queue, need)
   local obstacle = objections.immovable(plan, p, need.from, need)
   local draft
   charge(plan.budget, 50)
-  if not obstacle then
+  if not obstacle or waits_for_bytes(need, obstacle) then
     draft, obstacle = find_target(plan, queue, need)
   end
   if not draft then
@@ -301,25 +307,34 @@ local function withdraw(draft)
 end
 
 ---The draft is checked again, because levelling may have changed its target, and not all earlier drafts have started.
----@type fun(plan: engine.Plan, queue: engine.Queue, draft: engine.Draft)
+---Returns false if the later drafts must wait too.
+---@type fun(plan: engine.Plan, queue: engine.Queue, draft: engine.Draft): boolean
 local function admit(plan, queue, draft)
   local need = draft.need
   local to = draft.member
   if need.awaited and need.awaited[to] then
     require("engine.drains").wait_for(plan, queue.drains, need.from, to)
-    return
+    return true
   end
   local has_slot = slots.free(plan) > 0
-  local may_displace = plan.slots.optional[1] and causes.may_displace(need.from)
-  if not (has_slot or may_displace) or objections.immovable(plan, need.p, need.from, need)
-    or objections.to_move(plan, need.p, need.from, to, nil, need) then
-    return
+  local is_critical = need.cause.is_repair and plan.slots.needed[1] and model.rejects_writes(plan, need.p)
+  local may_displace = is_critical or plan.slots.optional[1] and causes.may_displace(need.from)
+  if not (has_slot or may_displace) then
+    return true
+  end
+  local obstacle = objections.immovable(plan, need.p, need.from, need)
+  if waits_for_bytes(need, obstacle) then
+    slots.reserve(plan) -- Smaller moves would otherwise keep taking the bytes that become free.
+    return false
+  elseif obstacle or objections.to_move(plan, need.p, need.from, to, nil, need) then
+    return true
   end
   local move = { p = need.p, from = need.from, to = to, reason = need.reason }
-  local has_displaced = may_displace and changes.displace(plan, move)
+  local has_displaced = may_displace and changes.displace(plan, move, is_critical)
   if has_slot and not has_displaced then
     changes.move(plan, move, need.cause, queue.need_of)
   end
+  return true
 end
 
 ---Levels the drafts, and admits them in their order.
@@ -334,7 +349,9 @@ function drafts.commit(plan, queue)
     withdraw(list[i])
   end
   for i = 1, #list do
-    admit(plan, queue, list[i])
+    if not admit(plan, queue, list[i]) then
+      break
+    end
   end
 end
 

@@ -1,5 +1,5 @@
 --!veena 2
--- Lists the needs of members that must become empty, and reports what keeps a drain from finishing.
+-- Lists the needs of the draining members, and reports what keeps a drain from finishing.
 
 local budget = require "engine.budget"
 local causes = require "engine.causes"
@@ -144,8 +144,10 @@ local function report_violations(plan, p, from, to)
 end
 
 ---Adds a need for each of the member's replicas, until the queue is full.
----@type fun(plan: engine.Plan, queue: engine.Queue, m: engine.Member, cause: engine.Cause, reason: string)
-function drains.empty(plan, queue, m, cause, reason)
+---@type fun(plan: engine.Plan, queue: engine.Queue, m: engine.Member)
+local function empty(plan, queue, m)
+  local cause = causes.BY_NAME.drain
+  local reason = m.id .. " is draining"
   if m.alive and not m.is_trial and causes.is_held(plan, cause) then
     return
   end
@@ -156,8 +158,8 @@ function drains.empty(plan, queue, m, cause, reason)
   else
     queue.lookahead = nil
   end
-  local awaited = m.responsive and queue.drains and queue.drains.awaited or nil
-  local is_reported = not m.draining
+  local awaited = m.responsive and queue.drains.awaited or nil
+  local is_reported = false
   local unchecked = m.singles + m.replicas
   needs.each_held(plan, queue, m, function(p)
     local need = needs.new(p, m, cause, reason)
@@ -197,7 +199,7 @@ function drains.list_needs(plan, queue)
   table.sort(record.members, drains_first)
   for i, m in ipairs(record.members) do
     record.position[m] = i
-    drains.empty(plan, queue, m, causes.BY_NAME.drain, m.id .. " is draining")
+    empty(plan, queue, m)
     if plan.budget.work <= 0 and i < #record.members then -- A blocked drain must not use up the others' work.
       allowance = allowance // 2
       search.renew(plan)

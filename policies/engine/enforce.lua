@@ -19,6 +19,7 @@ local enforce = {}
 ---@field hook "forbids"|"cost"
 ---@field cost fun(p: engine.Partition, m: engine.Member): number 0 for a replica that may stay
 ---@field problem string the words that follow the member's id in a reason
+---@field by_risk? engine.RiskGroup[] partitions to examine before the goal's suspects
 
 ---@class engine.CostlyReplica
 ---@field member engine.Member
@@ -93,6 +94,9 @@ local function correct(plan, complaint)
       end
     end
   end
+  if complaint.by_risk then
+    require("engine.repairs").each_by_risk(plan, queue, complaint.by_risk, add)
+  end
   for _, suspects in ipairs(list_suspects(plan, complaint.hook)) do
     needs.each_listed(plan, queue, suspects, add)
   end
@@ -100,11 +104,12 @@ local function correct(plan, complaint)
 end
 
 ---Moves the replicas that the current goal forbids, either those on live members or those on dead ones.
----@type fun(plan: engine.Plan, is_alive: boolean)
-local function move_forbidden(plan, is_alive)
+---@type fun(plan: engine.Plan, is_alive: boolean, by_risk: engine.RiskGroup[]?)
+local function move_forbidden(plan, is_alive, by_risk)
   local goal = plan.goal
   correct(plan, {
     hook = "forbids",
+    by_risk = by_risk,
     problem = goal.problem or ("is forbidden by the goal " .. goal.name),
     cost = function(p, m) return m.alive == is_alive and goal.forbids(plan, p, m, m) and 1 or 0 end,
   })
@@ -112,7 +117,13 @@ end
 
 ---@type engine.Search
 function enforce.rebuild(plan)
-  move_forbidden(plan, false)
+  local ids = {}
+  for _, m in ipairs(plan.members) do
+    if not (m.alive or m.maintenance or m.awaits_verdict) then
+      table.insert(ids, m.id)
+    end
+  end
+  move_forbidden(plan, false, plan.cluster:at_risk(ids, 0, plan.seed))
   if plan.slots.is_reserved then
     slots.close(plan) -- Balancing must not take the slots that a deferred rebuild waits for.
   end

@@ -22,18 +22,26 @@ local function reserve(plan, p, to)
   end
 end
 
----Counts a move that continues. It is optional if it only improves the layout or the balance.
+---Counts a move that continues. It is optional if it only improves the layout or the balance. No repair displaces the
+---move of a partition that is pinned, or that needs it to accept writes again.
 ---@type fun(plan: engine.Plan, move: engine.Move, replica: engine.Replica?)
 local function continue(plan, move, replica)
-  local record = move.p.record
+  local p = move.p
   local from = move.from
-  local done
+  local is_optional = from and from.alive and not from.draining
+  local list
   if from and from.draining then
     plan.flight.is_leaving[from] = true
-  elseif from and from.alive and move.p.leader and not record.pinned then
-    done = replica and replica.leo or record.progress and record.progress.copied_bytes or 0
   end
-  slots.continue(plan, move, done)
+  if p.leader and not p.record.pinned then
+    if is_optional then
+      list = "optional"
+    elseif not model.rejects_writes(plan, p) then
+      list = "needed"
+    end
+  end
+  local done = replica and replica.leo or p.record.progress and p.record.progress.copied_bytes or 0
+  slots.continue(plan, move, list, done)
 end
 
 ---A draining member may receive the replica of another one while no other member could.

@@ -316,6 +316,25 @@ function model.leads(plan, m, topic)
   return (led.stored[m.id] or 0) + (led[m] or 0)
 end
 
+---Counts the replicas that are in sync now, on members that respond.
+---@type fun(plan: engine.Plan, p: engine.Partition): integer
+function model.count_working(plan, p)
+  local count = 0
+  for _, r in ipairs(p.record.replicas) do
+    local m = plan.by_id[r.id]
+    if r.in_sync and m and m.responsive then
+      count = count + 1
+    end
+  end
+  return count
+end
+
+---Returns true if a replicated partition has fewer working replicas than its topic's min_in_sync.
+---@type fun(plan: engine.Plan, p: engine.Partition): boolean
+function model.rejects_writes(plan, p)
+  return p.record.replicas ~= nil and model.count_working(plan, p) < (model.topic(plan, p.topic).min_in_sync or 1)
+end
+
 ---@type fun(p: engine.Partition, m: engine.Member?): boolean
 function model.holds(p, m)
   local members = p.members

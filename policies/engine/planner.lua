@@ -2,7 +2,7 @@
 -- Runs one pass of the rebalance, in five stages:
 --
 --   1. Read    the members, the disks and the moves in flight   fleet, survey, disks, flight
---   2. List    the replicas that have to move, as needs         constraints, drains, enforce, disks
+--   2. List    the replicas that have to move, as needs         constraints, repairs, drains, enforce, disks
 --   3. Search  for their targets, or for a better balance       drafts; even, pick, load, counts, leaders, returns
 --   4. Admit   each change, within the limits                   changes, slots
 --   5. Report  the intents, or why there are none               outcome, report
@@ -33,6 +33,7 @@ local planner = {}
 ---@field slots engine.Slots
 ---@field outcome engine.Outcome
 ---@field flight engine.Flight
+---@field repairs? engine.Repairs
 ---@field batch? engine.Batch owned by worklist.lua
 ---@field positions table<engine.Goal, integer>
 ---@field has_load? boolean a partition has been reported

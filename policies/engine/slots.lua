@@ -29,7 +29,8 @@ local slots = {}
 ---@field is_reserved? boolean a deferred or displacing move needs the slots that become free
 ---@field member_share number
 ---@field copies table<engine.Member, integer> the copies in flight to or from each member
----@field optional engine.OptionalMove[]
+---@field optional engine.OptionalMove[] the moves for the layout and for balance
+---@field needed engine.OptionalMove[] the other moves that a partition which rejects writes may displace
 
 ---A move in flight that a repair may abort to get its slot.
 ---@class engine.OptionalMove: engine.Move
@@ -47,7 +48,7 @@ function slots.new(plan)
     member_share = math.max(1, max_moves * 3 // 4)
   end
   return { moves = max_moves, transfers = transfers, bytes = 0, moving = 0, deferred = 0, member_share = member_share,
-    copies = {}, optional = {} }
+    copies = {}, optional = {}, needed = {} }
 end
 
 ---Returns the free slots for the kind of change that the current step plans.
@@ -143,12 +144,13 @@ function slots.occupy(plan, p)
   record.bytes = record.bytes + p.bytes
 end
 
----Counts a move in flight that continues. `done` is its progress if it is optional.
----@type fun(plan: engine.Plan, move: engine.Move, done: number?)
-function slots.continue(plan, move, done)
+---Counts a move in flight that continues. If a repair may displace it, `list` says which kind it is, and `done` how
+---far it has come.
+---@type fun(plan: engine.Plan, move: engine.Move, list: "optional"|"needed"|nil, done: number)
+function slots.continue(plan, move, list, done)
   count_copy(plan, move, 1)
-  if done then
-    table.insert(plan.slots.optional, { p = move.p, from = move.from, to = move.to, done = done })
+  if list then
+    table.insert(plan.slots[list], { p = move.p, from = move.from, to = move.to, done = done })
   end
 end
 
@@ -185,34 +187,49 @@ function slots.take_transfer(plan)
   end
 end
 
+---Keeps the later steps from taking what a repair is waiting for.
+---@type fun(plan: engine.Plan)
+function slots.reserve(plan)
+  plan.slots.is_reserved = true
+end
+
 ---Leaves no move slot to the later steps of the pass.
 ---@type fun(plan: engine.Plan)
 function slots.close(plan)
   plan.slots.moves = math.min(plan.slots.moves, 0)
 end
 
----If the move cannot start, this gives it the place of the optional move that has copied the least, from the next pass
----on. Returns that move, which the caller must abort, or nil.
----@type fun(plan: engine.Plan, move: engine.Move): engine.OptionalMove?
-function slots.displace(plan, move)
-  local record = plan.slots
-  local saturated = find_saturated(plan, move)
-  local can_start = record.moves > 0 and not saturated
-  local would_free_slot = record.moves + #record.optional > 0
-  if can_start or not would_free_slot then
-    return nil
-  end
+---Takes the move that has copied the least out of the list. If a member is saturated, it must be one of its moves.
+---@type fun(list: engine.OptionalMove[], saturated: engine.Member?): engine.OptionalMove?
+local function take_least_advanced(list, saturated)
   local least
-  for i, other in ipairs(record.optional) do
+  for i, other in ipairs(list) do
     local is_in_the_way = not saturated or other.to == saturated or other.p.leader == saturated
-    if is_in_the_way and (not least or other.done < record.optional[least].done) then
+    if is_in_the_way and (not least or other.done < list[least].done) then
       least = i
     end
   end
-  if not least then
+  return least and table.remove(list, least)
+end
+
+---If the move cannot start, this gives it the place of another one, from the next pass on. Returns that move, which
+---the caller must abort, or nil. With `is_critical`, that may also be the move of a drain or of a safer repair.
+---@type fun(plan: engine.Plan, move: engine.Move, is_critical: boolean?): engine.OptionalMove?
+function slots.displace(plan, move, is_critical)
+  local record = plan.slots
+  local saturated = find_saturated(plan, move)
+  local can_start = record.moves > 0 and not saturated
+  local would_free_slot = record.moves + #record.optional + (is_critical and #record.needed or 0) > 0
+  if can_start or not would_free_slot then
     return nil
   end
-  local displaced = table.remove(record.optional, least)
+  local displaced = take_least_advanced(record.optional, saturated)
+  if not displaced and is_critical then
+    displaced = take_least_advanced(record.needed, saturated)
+  end
+  if not displaced then
+    return nil
+  end
   count_copy(plan, displaced, -1)
   count_copy(plan, move, 1)
   record.is_reserved = true

@@ -46,7 +46,7 @@ local GETTERS = {
 
 -- A stored policy may keep its own values under these names, which were free.
 local IS_NEW = { budget = true, outcome = true, flight = true, cause = true, groups = true, holdings = true,
-  lightest = true, exposed = true }
+  lightest = true, exposed = true, repairs = true }
 -- The fields that limit a decision, and are usually nil.
 local IS_SWITCH = { is_over = true, is_early = true, pool = true, why_empty = true }
 

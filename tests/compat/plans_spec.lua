@@ -1,5 +1,6 @@
 -- Runs the test kit of 0.6.0 and today's on the same clusters, pass by pass, and compares every decision: its intents
--- in their order, its reason, its log and its warnings. SCALE=full draws more clusters.
+-- in their order, its reason, its log and its warnings. A run ends where the cluster needs a repair, because repairs
+-- have another order now. SCALE=full draws more clusters.
 
 local release = require "cluster.release"
 
@@ -10,9 +11,9 @@ local GROWTH = 1.03 -- of the instructions that the sandbox counts in any one de
 -- 0.6.0 takes any two opposite moves for an exchange, even if they are unrelated, and lets the second exceed
 -- its members' share of the slots. These runs part there.
 local FALSE_EXCHANGES = {
-	["released goal, urgent true, seed 29002"] = "released goal, urgent true, seed 29002, pass 4 rebalance",
-	["released goal, urgent true, seed 29009"] = "released goal, urgent true, seed 29009, pass 9 rebalance",
-	["troubled seed 22"] = "troubled seed 22, pass 2 rebalance",
+	["contrib/policies/quiet, seed 20004"] = "contrib/policies/quiet, seed 20004, pass 7 rebalance",
+	["failing hooks, seed 28001"] = "failing hooks, seed 28001, pass 10 rebalance",
+	["released goal, urgent true, seed 29009"] = "released goal, urgent true, seed 29009, pass 6 rebalance",
 }
 
 -- Returns the decisions of one part of plans/trace.lua, each with its `instructions` and its `text`.
@@ -47,4 +48,16 @@ describe("the decisions of 0.6.0", function()
 			assert.equal(#old, #new)
 		end)
 	end
+
+	if release.version ~= "0.6.0" then return end
+
+	it("that a cluster is balanced stands, so that an upgrade copies nothing", function()
+		local folder = release.run("mktemp -d"):match("%S+")
+		finally(function() release.run("rm -r %s", folder) end)
+		local paths = release.run("%s run tests/compat/plans/balanced.lua settle %s %d", release.veena, folder, SEEDS)
+		local _, count = paths:gsub("\n", "")
+		assert(count >= 5 * SEEDS and paths:find("large1") and paths:find("large2"), paths)
+		local results = release.run("%s run tests/compat/plans/balanced.lua plan %s", VEENA, (paths:gsub("\n", " ")))
+		assert.equal((paths:gsub("[^\n]+", "0 copies in %0")), results)
+	end)
 end)

@@ -25,6 +25,7 @@ LUA_JUMPS void view_push_fleet_row(lua_State *L, const struct cluster_view *v, s
 
 LUA_JUMPS int view_shortlist(lua_State *L); /* cluster:shortlist(query) */
 LUA_JUMPS int view_survey(lua_State *L);    /* cluster:survey(members, options) */
+LUA_JUMPS int view_at_risk(lua_State *L);   /* cluster:at_risk(ids, lacking, seed) */
 LUA_JUMPS int view_stalled(lua_State *L);   /* cluster:stalled(seconds) */
 LUA_JUMPS int view_find(lua_State *L);      /* cluster:find(query) */
 

@@ -218,8 +218,7 @@ static LUA_JUMPS int view_surplus(lua_State *L)
 }
 
 const luaL_Reg view_place_methods[] = {
-	{ "owned", view_owned },     { "copies", view_copies },
-	{ "moves", view_moves },     { "copying", view_copying },
-	{ "lacking", view_lacking }, { "surplus", view_surplus },
-	{ "stalled", view_stalled }, { NULL, NULL },
+	{ "owned", view_owned },     { "copies", view_copies },   { "moves", view_moves },
+	{ "copying", view_copying }, { "lacking", view_lacking }, { "surplus", view_surplus },
+	{ "stalled", view_stalled }, { "at_risk", view_at_risk }, { NULL, NULL },
 };

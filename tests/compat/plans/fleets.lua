@@ -23,7 +23,7 @@ local function draw_member(d, traits, number)
 		m.features = { "load" }
 	end
 	if d:chance(traits.trouble) then
-		local state = traits.has_no_deaths and 2 + d:roll(4) or d:roll(6)
+		local state = d:roll(6)
 		m.status = state <= 2 and "dead" or nil
 		m.last_heartbeat = state <= 2 and NOW - d:pick{ 30, 500 } or nil
 		m.draining = state == 2 or state == 3 or state == 4
@@ -84,8 +84,6 @@ local function draw_assignment(d, traits, members, topic, number)
 	end
 	if fault == 1 and spare then
 		table.insert(a.replicas, { id = spare, in_sync = false, coming = true, replaces = d:pick(ids) })
-	elseif fault == 3 and #ids > 1 then
-		table.remove(a.replicas)
 	elseif fault == 4 and spare then
 		table.insert(a.replicas, { id = spare })
 	end
@@ -116,7 +114,7 @@ end
 function fleets.draw_brokers(seed, overrides)
 	local d = dice.new(seed)
 	local traits = {
-		members = 1 + d:roll(11), topics = d:roll(8), width = d:pick{ 4, 12, 30 }, replicated = d:pick{ 0, 60, 100, 100 },
+		members = 2 + d:roll(10), topics = d:roll(8), width = d:pick{ 4, 12, 30 }, replicated = d:pick{ 0, 60, 100, 100 },
 		racks = d:pick{ 0, 2, 3, 3, 4 }, without_rack = d:pick{ 0, 0, 15 }, trouble = d:pick{ 0, 10, 30 },
 		has_load = d:chance(55), unreported = d:pick{ 0, 0, 15 }, space = d:pick{ 1.25, 1.6, 4 },
 		has_weights = d:chance(15), has_pools = d:chance(15), has_versions = d:chance(12),
@@ -125,7 +123,7 @@ function fleets.draw_brokers(seed, overrides)
 	for name, value in pairs(overrides or {}) do
 		traits[name] = value
 	end
-	traits.holders = traits.holders or math.max(2, traits.members - d:pick{ 0, 0, 1, 3 })
+	traits.holders = traits.holders or math.max(3, traits.members - d:pick{ 0, 0, 1, 3 })
 	local description = {
 		now = NOW, leader_for_s = traits.leader_for_s or d:pick{ 20, 5000, 5000, 5000 },
 		members = {}, topics = {}, assignments = {},

@@ -83,14 +83,14 @@ return function(tree)
 	end
 
 	add_params("built-in", nil)
-	add_params("rebuilds", { replace_dead_after_s = 60 })
-	add_params("limited", { replace_dead_after_s = 60, max_bytes = 30000000000, cooldown_s = 300 })
+	add_params("tolerant", { tolerance = 0.3 })
+	add_params("limited", { max_bytes = 30000000000, cooldown_s = 300 })
 	add_params("rate", { metric = "rate", leaders = "preferred" })
 	add_params("two metrics", { extra_metrics = "rate,cpu" }, { leader_metric = "rate" })
 	add_params("reordered", { goals = { "constraints", "replicas", "sites", "leaders" }, metric = "missing" })
 	add_params("max_per_broker", nil, { max_per_broker = 3 })
 	add_params("keep_apart", nil, { keep_apart = { { "orders", "t*" } } })
-	add_params("leader_site", { replace_dead_after_s = 60 }, { leader_site = "r1" })
+	add_params("leader_site", nil, { leader_site = "r1" })
 	for _, name in ipairs{ "exempt", "leader_order", "local_moves", "slow_brokers", "spot", "ssd", "strict_sites",
 		"together", "topic_leaders" } do
 		add_files("contrib/policies/" .. name, "layout")
@@ -116,8 +116,5 @@ return function(tree)
 		local request = '{ goals = { "sites" }, meets_rules = true, fill = { "b002" } }'
 		return { rebalance = veena.policy{ source = API .. ('return require("engine.minimal")(%s)'):format(request) } }
 	end)
-	for _, set in ipairs(sets) do -- Since 0.7.0, a goal's rebuild of a dead member is a repair.
-		set.has_no_deaths = set.name == "forbids" or set.name:find("/spot$") or set.name:find("/strict_sites$")
-	end
 	return sets
 end

@@ -63,8 +63,8 @@ local function elect_and_place(name, policies, c)
 	end
 end
 
-local function disturb(d, name, policies, c, pass, has_no_deaths)
-	local id, event = d:pick(c:members()).id, has_no_deaths and 1 + d:roll(4) or d:roll(5)
+local function disturb(d, name, policies, c, pass)
+	local id, event = d:pick(c:members()).id, d:roll(5)
 	if event == 1 then
 		c:after({ dead = { id }, seconds = 130 }, true)
 	elseif event == 2 then
@@ -79,7 +79,15 @@ local function disturb(d, name, policies, c, pass, has_no_deaths)
 	elect_and_place(name, policies, c)
 end
 
--- Runs passes until the cluster rests. In some of them the copies do not finish, and events disturb the first ones.
+-- Repairs have another order since 0.7.0, and a goal's rebuild of a dead member is one of them.
+local function may_need_repair(policies, c)
+	local has_dead = #c:members{ status = "dead" } > 0
+	local may_forbid = policies.layout and veena.inspect(policies.layout).source:find("forbids")
+	return c:lacking(#c:members())() or has_dead and may_forbid
+end
+
+-- Runs passes until the cluster rests, or needs a repair.
+-- In some of them the copies do not finish, and events disturb the first ones.
 local function run(name, policies, description, options)
 	local c, d = veena.cluster(description), dice.new(#description.assignments)
 	if options.disturbs then
@@ -88,7 +96,10 @@ local function run(name, policies, description, options)
 	for pass = 1, options.passes do
 		local at = name .. ", pass " .. pass
 		if options.disturbs and pass <= 6 and d:chance(30) then
-			disturb(d, at, policies, c, pass, options.has_no_deaths)
+			disturb(d, at, policies, c, pass)
+		end
+		if may_need_repair(policies, c) then
+			break
 		end
 		local r = decide(at, policies, "rebalance", c, {})
 		local completes = not (options.disturbs and d:chance(30))
@@ -104,17 +115,16 @@ local parts = {}
 
 function parts.small()
 	for number, set in ipairs(sets) do
-		local policies = complete(set.make())
 		for seed = number * 1000 + 1, number * 1000 + seeds do
-			run(set.name .. ", seed " .. seed, policies, fleets.draw_brokers(seed, { has_no_deaths = set.has_no_deaths }),
-				{ passes = 14, disturbs = true, has_no_deaths = set.has_no_deaths })
+			local policies = complete(set.make()) -- A policy collects the warnings of all its runs.
+			run(set.name .. ", seed " .. seed, policies, fleets.draw_brokers(seed), { passes = 14, disturbs = true })
 		end
 	end
 end
 
--- Repairs and drains under a new Raft leader and an old one, with few free slots and with missing reports.
+-- Drains under a new Raft leader and an old one, with few free slots and with missing reports.
 function parts.troubled()
-	local policies = complete{ rebalance = veena.shipped("rebalance", { replace_dead_after_s = 60 }) }
+	local policies = complete{}
 	for seed = 1, 15 * seeds do
 		local traits = { trouble = 30, has_load = true, unreported = 15, leader_for_s = seed % 2 == 0 and 20 or 5000 }
 		run("troubled seed " .. seed, policies, fleets.draw_brokers(seed, traits), { passes = 4, disturbs = true })

@@ -58,6 +58,7 @@ local READS = {
 		return for_members(function(_, _, id) return { method(c, name, 0, id), method(c, name, 0, id, true) } end)(c, "load")
 	end),
 	topics = function(c) return collect(c:topics()) end,
+	at_risk = for_members(function(c, method, id) return method(c, { id }, 9, 1) end),
 	lacking = function(c) return collect(c:lacking(9)) end,
 	surplus = function(c) return collect(c:surplus()) end,
 	find = function(c) return c:find { rule = "crowded", domains = read_domains(c) } end,

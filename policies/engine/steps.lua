@@ -47,6 +47,8 @@ local GETTERS = {
 -- A stored policy may keep its own values under these names, which were free.
 local IS_NEW = { budget = true, outcome = true, flight = true, cause = true, groups = true, holdings = true,
   lightest = true, exposed = true, repairs = true }
+-- Writing one of these does not affect the engine, but the policy reads its value back.
+local IS_ONLY_READ = { work = true, draining = true, moving = true, bytes = true }
 -- The fields that limit a decision, and are usually nil.
 local IS_SWITCH = { is_over = true, is_early = true, pool = true, why_empty = true }
 
@@ -65,6 +67,8 @@ function steps.new(plan, functions)
     if run then
       methods[name] = methods[name] or function(_, ...) return run(plan, ...) end
       return methods[name]
+    elseif IS_ONLY_READ[name] and rawget(values, name) ~= nil then
+      return values[name]
     elseif GETTERS[name] then
       return GETTERS[name](plan)
     elseif is_engine_field(plan, name) then
@@ -78,7 +82,7 @@ function steps.new(plan, functions)
     elseif name == "slots" and plan.slots then
       plan.slots.moves = value
     elseif name == "transfers" and plan.slots then
-      plan.slots.transfers = value
+      plan.slots.transfers = value or 0
     elseif name == "options" then
       plan.options = value
       values.options = value

@@ -195,6 +195,50 @@ describe("the order of repairs", function()
     end)
   end
 
+  it("is not held up by the repairs of a source that has its share of the slots", function()
+    local c = fleet{ many("crowd", 100, "a x y"), many("other", 2, "b c x") }
+    assert.equal("crowd crowd crowd crowd crowd crowd other other", list_copies(veena.try(rebuilds, c)))
+  end)
+
+  it("does not abort the replacement of a replica that is out of sync, as it would a balancing move", function()
+    local function count_aborts(in_sync)
+      local c = fleet({ many("moving", 1, "b c d d>e"), many("waiting", 1, "a f x") }, { max_moves = 1 })
+      local description = veena.json(veena.describe(c))
+      for _, r in ipairs(description.assignments[1].replicas) do
+        r.in_sync = r.in_sync and (r.id ~= "d" or in_sync)
+      end
+      return #veena.try(rebuilds, veena.cluster(description)).intents
+    end
+    assert.same({ 1, 0 }, { count_aborts(true), count_aborts(false) })
+  end)
+
+  it("never aborts a copy twice while nothing finishes", function()
+    local SETS = { "a x y", "a x y", "b x y", "b c x", "d e y", "a b d", "c d f", "a e" }
+    for seed = 1, 30 do
+      local dice = require("veena.spec.dice").new(seed)
+      local topics = {}
+      for i = 1, dice:roll(5) do
+        topics[i] = many("t" .. i, dice:pick{ 1, 3, 20 }, dice:pick(SETS))
+      end
+      local c = fleet(topics, { max_moves = dice:pick{ 2, 8, 8 } })
+      c = c:after{ draining = dice:chance(50) and { "d" } or nil, silent = { "x", "y" } }
+      local is_by_goal = dice:chance(30)
+      local is_aborted = {}
+      for _ = 1, 10 do
+        local r = veena.try(is_by_goal and veena.shipped("rebalance") or rebuilds, c,
+          { layout = is_by_goal and reclaimed or nil })
+        for _, intent in ipairs(r.intents) do
+          if intent.from and not intent.to then
+            local name = intent.topic .. "/" .. intent.partition
+            assert(not is_aborted[name], ("seed %d: %s is aborted again"):format(seed, name))
+            is_aborted[name] = true
+          end
+        end
+        c = c:apply(r.intents)
+      end
+    end
+  end)
+
   it("does not displace the repair of another partition that rejects writes", function()
     local c = fleet({ many("moving", 1, "b x y x>e"), many("waiting", 1, "a x y") }, { max_moves = 1 })
     assert.same({}, veena.try(rebuilds, c).intents)

@@ -11,7 +11,9 @@ local causes = {}
 ---@field waits_for engine.Waits
 ---@field waives engine.Waiver[] in this order, one at a time
 ---@field is_urgent? boolean see below
----@field is_repair? boolean it reserves the bytes that it waits for, and may displace more while writes are rejected
+---@field reserves_bytes? boolean later moves wait while it waits for max_bytes
+---@field displaces_needed? boolean while its partition rejects writes, it may abort a drain's move or a safer repair.
+---Only the cause that is listed first may do that, since the aborted move would otherwise take its slot back.
 ---@field has_last_resort? boolean it may go to an avoided or a draining member; see drafts.lua
 
 ---@class engine.Waits
@@ -40,10 +42,10 @@ local EVERYTHING = { calm = true, first_reports = true, recovery = true, pins = 
 ---@type table<engine.CauseName, engine.Cause>
 causes.BY_NAME = {
   -- A replica is missing, stalled, or on a member that has been dead for replace_dead_after_s.
-  repair = { name = "repair", label = "repair", is_urgent = true, is_repair = true, has_last_resort = true,
-    waits_for = {}, waives = URGENT_WAIVERS },
+  repair = { name = "repair", label = "repair", is_urgent = true, has_last_resort = true,
+    reserves_bytes = true, displaces_needed = true, waits_for = {}, waives = URGENT_WAIVERS },
   -- A goal forbids a replica on a dead member. That is a repair too, but one that the layout has asked for.
-  rebuild = { name = "rebuild", is_urgent = true, is_repair = true,
+  rebuild = { name = "rebuild", is_urgent = true, reserves_bytes = true,
     waits_for = { calm = true, recovery = true, pins = true }, waives = URGENT_WAIVERS },
   -- The topic's number of replicas was raised.
   replica_count = { name = "replica_count", label = "replica count", is_urgent = true, has_last_resort = true,

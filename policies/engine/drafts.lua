@@ -241,7 +241,7 @@ end
 ---Returns true if only max_bytes keeps a repair from starting, which is the last thing that `immovable` checks.
 ---@type fun(need: engine.Need, obstacle: engine.Obstacle?): boolean?
 local function waits_for_bytes(need, obstacle)
-  return obstacle == obstacles.IN_FLIGHT and not need.p.busy and need.cause.is_repair
+  return obstacle == obstacles.IN_FLIGHT and not need.p.busy and need.cause.reserves_bytes
 end
 
 ---Drafts a move for the need, and counts it in the model. Returns the obstacle, or else nil and the target.
@@ -317,7 +317,7 @@ local function admit(plan, queue, draft)
     return true
   end
   local has_slot = slots.free(plan) > 0
-  local is_critical = need.cause.is_repair and plan.slots.needed[1] and model.rejects_writes(plan, need.p)
+  local is_critical = need.cause.displaces_needed and plan.slots.needed[1] and model.rejects_writes(plan, need.p)
   local may_displace = is_critical or plan.slots.optional[1] and causes.may_displace(need.from)
   if not (has_slot or may_displace) then
     return true

@@ -22,19 +22,33 @@ local function reserve(plan, p, to)
   end
 end
 
+---Returns true if the move replaces a replica that works, and whose member stays.
+---@type fun(move: engine.Move): boolean
+local function is_optional(move)
+  local from = move.from
+  if not (from and from.alive) or from.draining then
+    return false
+  end
+  for _, r in ipairs(move.p.record.replicas or {}) do
+    if r.id == from.id then
+      return r.in_sync == true
+    end
+  end
+  return true
+end
+
 ---Counts a move that continues. It is optional if it only improves the layout or the balance. No repair displaces the
 ---move of a partition that is pinned, or that needs it to accept writes again.
 ---@type fun(plan: engine.Plan, move: engine.Move, replica: engine.Replica?)
 local function continue(plan, move, replica)
   local p = move.p
   local from = move.from
-  local is_optional = from and from.alive and not from.draining
   local list
   if from and from.draining then
     plan.flight.is_leaving[from] = true
   end
   if p.leader and not p.record.pinned then
-    if is_optional then
+    if is_optional(move) then
       list = "optional"
     elseif not model.rejects_writes(plan, p) then
       list = "needed"

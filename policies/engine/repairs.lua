@@ -8,6 +8,7 @@ local drafts = require "engine.drafts"
 local model = require "engine.model"
 local needs = require "engine.needs"
 local search = require "engine.search"
+local slots = require "engine.slots"
 
 local repairs = {}
 
@@ -122,8 +123,19 @@ end
 ---@type fun(plan: engine.Plan, queue: engine.Queue, groups: engine.RiskGroup[], visit: engine.Visitor)
 function repairs.each_by_risk(plan, queue, groups, visit)
   local allowance = budget.ALLOWANCE
+  local drafts_from = {}
+  ---The repairs of one source must not fill the queue, because only its share of them can start.
+  ---@type engine.Visitor
+  local function visit_within_share(p)
+    local source = p.leader or p
+    local before = #queue.drafts
+    if not slots.exceeds_share(plan, drafts_from[source] or 0) then
+      visit(p)
+      drafts_from[source] = (drafts_from[source] or 0) + #queue.drafts - before
+    end
+  end
   for i, group in ipairs(groups) do
-    needs.each_listed(plan, queue, group, visit)
+    needs.each_listed(plan, queue, group, visit_within_share)
     if plan.budget.work <= 0 and i < #groups then
       allowance = allowance // 2
       search.renew(plan)

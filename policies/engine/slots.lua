@@ -199,17 +199,27 @@ function slots.close(plan)
   plan.slots.moves = math.min(plan.slots.moves, 0)
 end
 
----Takes the move that has copied the least out of the list. If a member is saturated, it must be one of its moves.
----@type fun(list: engine.OptionalMove[], saturated: engine.Member?): engine.OptionalMove?
-local function take_least_advanced(list, saturated)
+---@type fun(move: engine.Move, m: engine.Member?): boolean
+local function involves(move, m)
+  return not m or move.to == m or move.p.leader == m
+end
+
+---Takes the move that has copied the least out of the list. It must be to or from each of the members that are given.
+---@type fun(list: engine.OptionalMove[], a: engine.Member?, b: engine.Member?): engine.OptionalMove?
+local function take_least_advanced(list, a, b)
   local least
   for i, other in ipairs(list) do
-    local is_in_the_way = not saturated or other.to == saturated or other.p.leader == saturated
-    if is_in_the_way and (not least or other.done < list[least].done) then
+    if involves(other, a) and involves(other, b) and (not least or other.done < list[least].done) then
       least = i
     end
   end
   return least and table.remove(list, least)
+end
+
+---Returns true if a queue has enough drafts that copy from one member. Further ones could only be deferred.
+---@type fun(plan: engine.Plan, drafts: integer): boolean
+function slots.exceeds_share(plan, drafts)
+  return drafts > plan.slots.member_share
 end
 
 ---If the move cannot start, this gives it the place of another one, from the next pass on. Returns that move, which
@@ -219,13 +229,16 @@ function slots.displace(plan, move, is_critical)
   local record = plan.slots
   local saturated = find_saturated(plan, move)
   local can_start = record.moves > 0 and not saturated
-  local would_free_slot = record.moves + #record.optional + (is_critical and #record.needed or 0) > 0
+  local would_free_slot = record.moves + #record.optional > 0 or is_critical
   if can_start or not would_free_slot then
     return nil
   end
   local displaced = take_least_advanced(record.optional, saturated)
-  if not displaced and is_critical then
-    displaced = take_least_advanced(record.needed, saturated)
+  if not displaced and is_critical and record.moves >= 0 then
+    -- A needed move starts again as soon as it can, so its abort alone must let this one start.
+    local source = move.p.leader
+    local is_source_saturated = (record.copies[source] or 0) >= record.member_share
+    displaced = take_least_advanced(record.needed, saturated, is_source_saturated and source or nil)
   end
   if not displaced then
     return nil

@@ -1,16 +1,17 @@
 /* fsm/fsm.h - the state machine. It applies committed entries to the store, with the same result on every node.
  *
- * A batch of entries is applied in one LMDB write transaction. A refused entry has no effect on the records, because a
- * command validates before it writes. Only if an entry is refused after one of its commands has written is the batch
- * rolled back and repeated, then with a child transaction for each entry (see apply.c).
+ * A batch of entries is applied in one LMDB write transaction. A refused entry changes only the counts of refused seals
+ * and the newest entry type, because a command validates before it writes. Only if an entry is refused after one of its
+ * commands has written is the batch rolled back and repeated, then with a child transaction for each entry (see
+ * apply.c).
  *
  * The applied index with its term, the Raft configuration, the store's transaction id and the newest entry type applied
  * are written in the same transaction as the effects. Their in-memory copies change only after the commit, the applied
  * index last.
  *
  * Applying uses no clock, randomness, floating point or hash order: any value that can vary is part of the entry. An
- * entry that cannot be decoded is refused on every node alike, and counts as applied. An entry of a type that this
- * build does not know stops the node before any of it is applied.
+ * entry that cannot be decoded is refused on every node alike, and counts as applied. An entry with a type, a kind or
+ * an envelope version that this build does not know stops the node before any of it is applied.
  *
  * Thread: apply, unless a function says any. The spec module and tests use it from one thread of their own.
  */

@@ -47,12 +47,15 @@ function Fleet:wait(what, ...)
 	if type(check) ~= "function" then
 		local condition = conditions[what] or error(("no condition is named %q"):format(what), 2)
 		local arguments = table.pack(...)
+		assert(what ~= "in sync" or arguments.n == 2, '"in sync" needs a topic and its number of replicas')
 		check = function() return condition(self, table.unpack(arguments, 1, arguments.n)) end
 	end
-	return harness.eventually(WAIT_MS, what, function()
+	local result = harness.eventually(WAIT_MS, what, function()
 		for _, worker in ipairs(self.workers) do worker:beat() end
 		return check()
 	end)
+	assert(not self.violation, self.violation) -- `eventually` takes any error for a reason to try again.
+	return result
 end
 
 -- Registers a scripted broker. `fields` are further fields of its registration, and `heartbeats = false` leaves the
@@ -125,7 +128,10 @@ local function configure(fleet, description)
 		fleet.node:patch("/v1/settings", { failover_after_s = 3600, dead_after_s = 3600 }, 200)
 		fleet.never_times_out = true
 	end
-	if description.settings then fleet.node:patch("/v1/settings", description.settings, 200) end
+	if description.settings then
+		fleet.node:patch("/v1/settings", description.settings, 200)
+		if description.settings.failover_after_s or description.settings.dead_after_s then fleet.never_times_out = false end
+	end
 	for _, kind in ipairs(description.paused or {}) do
 		fleet.node:post(("/v1/control/%s/pause"):format(kind), { reason = "test" }, 200)
 	end

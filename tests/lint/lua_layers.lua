@@ -38,6 +38,13 @@ local function may_require(part, module, target)
 	return part == target
 end
 
+local ALIASES = "lua/aliases.lua"
+
+local function is_alias(tree, module)
+	local pattern = "%f[%w_]" .. module:gsub("%.", "%%.") .. '"?%]? ='
+	return tree.exists(ALIASES) and tree.read(ALIASES):find(pattern) ~= nil
+end
+
 -- Any string that names a module counts, because some names reach `require` through a variable or are only a prefix.
 local function check_file(tree, parts, path, part)
 	local number = 0
@@ -49,6 +56,10 @@ local function check_file(tree, parts, path, part)
 			if target and not may_require(part, module, target) then
 				tree.find(path, number, 'wrong arrow: %s may not require "veena.%s" of %s; see %s', part.name, module,
 					target.name, MAP)
+			elseif not target and part.name == "kit" and module ~= "spec" then
+				tree.find(path, number, 'wrong arrow: the servers run the kit, and do not have "veena.%s"', module)
+			elseif not target and is_alias(tree, module) and path ~= ALIASES then
+				tree.find(path, number, '"veena.%s" is an old name; see %s', module, ALIASES)
 			end
 		end
 	end

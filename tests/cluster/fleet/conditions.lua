@@ -28,7 +28,7 @@ end
 conditions["in sync"] = function(fleet, topic, replicas)
 	local list = get(fleet, ("/v1/topics/%s/assignments?consistency=strong"):format(topic)).assignments
 	for _, a in ipairs(list) do
-		local all = a.replicas or {}
+		local all = a.replicas or { { in_sync = a.state == "placed" } } -- An unreplicated partition has only its owner.
 		local in_sync = 0
 		for _, replica in ipairs(all) do
 			if replica.in_sync then in_sync = in_sync + 1 end

@@ -17,8 +17,12 @@ end
 -- Records that the worker runs a shard, which no other may be running.
 function Worker:start(key, shard)
 	local last = self.fleet.last[key]
-	assert(not last or not last.worker.running[key], key .. " has two owners")
-	assert(not last or shard.token > last.token, key .. " got no higher token")
+	if last and last.worker.running[key] then
+		self.fleet.violation = key .. " has two owners"
+	elseif last and shard.token <= last.token then
+		self.fleet.violation = key .. " got no higher token"
+	end
+	assert(not self.fleet.violation, self.fleet.violation)
 	self.fleet.last[key], self.running[key] = { worker = self, token = shard.token }, shard
 	self.fleet.starts = self.fleet.starts + 1
 end

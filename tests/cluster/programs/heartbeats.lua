@@ -39,12 +39,13 @@ local function renew(id, broker)
 	due_ms[broker.session] = due_ms[broker.session] or now_ms + broker.interval_ms
 	if now_ms < due_ms[broker.session] then return end
 	local response = post_heartbeat(id, broker.session)
-	if not response or response.status >= 500 then
+	if not response or response.status >= 500 or response.status == 429 then
 		turn = turn + 1
 	elseif response.status == 200 then
 		due_ms[broker.session] = now_ms + response.json.heartbeat_ms
 	else
 		due_ms[broker.session] = math.huge -- The member was removed, or a restore has ended its session.
+		io.stderr:write(("the heartbeats of %s end with the status %d\n"):format(id, response.status))
 	end
 end
 

@@ -95,7 +95,7 @@ describe("command", function()
 
 	-- The verbs about members; what destroys needs --yes, and a dry run needs nothing.
 	harness.case("cordons, labels, drains and gives up members", {
-		nodes = 1, flags = { "--max-moves", "0", "--dead-after-s", "3600" }, -- nobody beats for them
+		nodes = 1, flags = { "--max-moves", "0", "--dead-after-s", "3600" },
 	}, function(c)
 		local node = c:leader()
 		local at = "--url " .. url_of(node) .. " "

@@ -9,7 +9,7 @@ local GIB = 1 << 30
 local RACKS = { "a", "b", "c" }
 local FLAGS = { "--own-partitions", "off", "--dead-after-s", "3600", "--election-ms", "1000" }
 
--- Returns a function that sends a request in a broker's name.
+-- Returns the brokers by id.
 local function add_brokers(c, count)
 	return Fleet.build(c, { timeouts = false, settings = { max_partitions = 1000 }, paused = { "rebalance" },
 		brokers = count, broker = function(i)

@@ -53,7 +53,7 @@ describe("a fleet", function()
 		local path = c.dir .. "/failing_spec.lua"
 		assert(assert(io.open(path, "w")):write(FAILING_SPEC)):close()
 		local pipe <close> = assert(io.popen(("lua5.4 /usr/bin/busted %s 2>&1"):format(path)))
-		assert.matches("in sync %(t/0 is placed with 0 of 0 in sync%)\nhealth: {.*\ndecision %S+: placement, 1 intents",
+		assert.matches("in sync %(t/0 is placed with 1 of 1 in sync%)\nhealth: {.*\ndecision %S+: placement, 1 intents",
 			pipe:read("a"))
 	end)
 end)

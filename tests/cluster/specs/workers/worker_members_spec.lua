@@ -56,10 +56,6 @@ describe("workers", function()
 		local hdd = fleet:add_worker(JOBS, { disk = "hdd" }, { name = "hdd" })
 		local ssd = fleet:add_worker(JOBS, { disk = "ssd" }, { name = "ssd" })
 		fleet:wait("even", 4)
-		function sh.while_waiting() -- The previews together can outlast the leases.
-			hdd:beat()
-			ssd:beat()
-		end
 		for event, text in pairs { fail = "has failed", stop = "has stopped", restart = "is restarting",
 			drain = "is draining" } do
 			sh:ok(("veena simulate --%s disk=hdd"):format(event), hdd.id .. " " .. text)

@@ -116,6 +116,7 @@ describe("an edited policy", function()
     ["plan.is_over = true plan:repair_and_drain() plan.is_over = nil"] = 6,
     ["plan.frozen = true plan:repair_and_drain() plan.frozen = nil"] = 6,
     ["plan.is_early = true"] = 0,
+    ["plan.moving = 1 plan:improve(plan.goals[6]) assert(plan.moving == 9)"] = 6,
     ["plan.bytes = 7 plan.transfers = nil assert(plan.bytes == 7)"] = 6,
     ["plan.slots = 2 require('lib.balance_model').move(plan, plan:partition('t', 0), plan.by_id.a, plan.by_id.b)"] = 2,
     ["assert(plan.options.mine) plan.frozen = plan.calls == 1"] = 0,

@@ -212,6 +212,14 @@ describe("the order of repairs", function()
     assert.same({ 1, 0 }, { count_aborts(true), count_aborts(false) })
   end)
 
+  it("lets no goal's rebuild displace the move of an earlier goal, which would start again first", function()
+    local layout = veena.policy{ source = API .. [[return require("shipped.layout").with(
+      { name = "retire", forbids = function(_, _, m) return m.id == "d" end },
+      { name = "spot", forbids = function(_, _, m) return m.id == "x" end })]] }
+    local c = fleet({ many("moving", 1, "a b d d>e"), many("waiting", 3, "a x b") }, { max_moves = 2 })
+    assert.same({}, veena.try(veena.shipped("rebalance"), c, { layout = layout }).intents)
+  end)
+
   it("never aborts a copy twice while nothing finishes", function()
     local SETS = { "a x y", "a x y", "b x y", "b c x", "d e y", "a b d", "c d f", "a e" }
     for seed = 1, 30 do

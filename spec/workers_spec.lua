@@ -179,6 +179,11 @@ describe("a worker that crashes in a simulation", function()
       assert.same({ true, "up" }, { report.converged, report.after.members[1].state })
     end)
   end
+
+  it("stays empty if it is drained too", function()
+    local _, final = veena.simulate({}, group(ABC, ABC, 30), { crash = { "a" }, drain = { "a" } })
+    assert.same({ b = 15, c = 15 }, final:holders("jobs"))
+  end)
 end)
 
 describe("a shard's load", function()

@@ -227,6 +227,11 @@ return function(policies, c, scenario)
     table.insert(run.slow, id)
   end
   run:apply_events{ draining = selected.drain, crashed = selected.crash }
+  for _, id in ipairs(selected.crash[1] and selected.drain or {}) do
+    if not run.cluster:member(id).draining then -- A worker that crashes registers again, which ends its drain.
+      run:apply_events{ draining = { id } }
+    end
+  end
   table.move(selected.fail, 1, #selected.fail, #run.silent + 1, run.silent)
 
   if not report.quorum then -- Their requests to stop would not be committed.

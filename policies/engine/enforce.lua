@@ -115,8 +115,22 @@ local function move_forbidden(plan, is_alive, by_risk)
   })
 end
 
+---Returns true if a step before the current one would plan the move again, and so take back its slot.
+---@type fun(plan: engine.Plan, move: engine.Move): boolean
+local function is_planned_earlier(plan, move)
+  local from = assert(move.from)
+  for i = 1, plan.positions[plan.goal] - 1 do
+    local goal = plan.goals[i]
+    if (i == 1 or goal.is_hard) and goal.forbids(plan, move.p, from, from) then
+      return true
+    end
+  end
+  return false
+end
+
 ---@type engine.Search
 function enforce.rebuild(plan)
+  slots.keep(plan, function(move) return is_planned_earlier(plan, move) end)
   local ids = {}
   for _, m in ipairs(plan.members) do
     if not (m.alive or m.maintenance or m.awaits_verdict) then

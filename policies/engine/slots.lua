@@ -187,6 +187,17 @@ function slots.take_transfer(plan)
   end
 end
 
+---Keeps the later steps from displacing the optional moves for which `is_kept` is true.
+---@type fun(plan: engine.Plan, is_kept: fun(move: engine.Move): boolean)
+function slots.keep(plan, is_kept)
+  local optional = plan.slots.optional
+  for i = #optional, 1, -1 do
+    if is_kept(optional[i]) then
+      table.remove(optional, i)
+    end
+  end
+end
+
 ---Keeps the later steps from taking what a repair is waiting for.
 ---@type fun(plan: engine.Plan)
 function slots.reserve(plan)

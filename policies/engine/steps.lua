@@ -47,8 +47,8 @@ local GETTERS = {
 -- A stored policy may keep its own values under these names, which were free.
 local IS_NEW = { budget = true, outcome = true, flight = true, cause = true, groups = true, holdings = true,
   lightest = true, exposed = true, repairs = true }
--- Writing one of these does not affect the engine, but the policy reads its value back.
-local IS_ONLY_READ = { work = true, draining = true, moving = true, bytes = true }
+-- The names that those fields have in the record of the slots.
+local SLOT_FIELDS = { slots = "moves", transfers = "transfers", moving = "moving", bytes = "bytes" }
 -- The fields that limit a decision, and are usually nil.
 local IS_SWITCH = { is_over = true, is_early = true, pool = true, why_empty = true }
 
@@ -67,7 +67,7 @@ function steps.new(plan, functions)
     if run then
       methods[name] = methods[name] or function(_, ...) return run(plan, ...) end
       return methods[name]
-    elseif IS_ONLY_READ[name] and rawget(values, name) ~= nil then
+    elseif name == "draining" and rawget(values, name) ~= nil then -- The engine only lists them for the policy.
       return values[name]
     elseif GETTERS[name] then
       return GETTERS[name](plan)
@@ -79,10 +79,10 @@ function steps.new(plan, functions)
   local function write(_, name, value)
     if functions[name] then
       methods[name] = value
-    elseif name == "slots" and plan.slots then
-      plan.slots.moves = value
-    elseif name == "transfers" and plan.slots then
-      plan.slots.transfers = value or 0
+    elseif SLOT_FIELDS[name] and plan.slots then
+      plan.slots[SLOT_FIELDS[name]] = value or 0
+    elseif name == "work" then
+      require("engine.budget").set_left(plan.budget, value)
     elseif name == "options" then
       plan.options = value
       values.options = value

@@ -82,7 +82,7 @@ local function read_labels(words, option)
   for _, word in ipairs(words) do
     local name, list = split_label_word(word)
     if not name then
-      usage("invalid --%s '%s'; expected NAME:KEY=VALUE", option, word)
+      return usage("invalid --%s '%s'; expected NAME:KEY=VALUE", option, word)
     end
     changes[name] = changes[name] or {}
     for item in (list .. ","):gmatch("([^,]*),") do

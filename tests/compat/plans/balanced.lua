@@ -11,7 +11,7 @@ local arguments = { ... }
 -- Large clusters with uneven sizes and disks, in which the searches do not read everything.
 local LARGE = {
 	{ members = 12, holders = 11, topics = 400, width = 12, has_load = true, space = 4 },
-	{ members = 20, holders = 18, topics = 40, width = 100, has_load = false },
+	{ members = 20, holders = 18, topics = 40, width = 100, has_load = false, has_versions = false },
 }
 
 local function settle(folder, seeds)

@@ -54,7 +54,7 @@ describe("workers", function()
 	Fleet.case("are previewed in their own terms", Fleet.jobs(4, NO_BROKERS), function(fleet)
 		local sh = fleet.sh
 		local hdd = fleet:add_worker(JOBS, { disk = "hdd" }, { name = "hdd" })
-		local ssd = fleet:add_worker(JOBS, { disk = "ssd" }, { name = "ssd" })
+		fleet:add_worker(JOBS, { disk = "ssd" }, { name = "ssd" })
 		fleet:wait("even", 4)
 		for event, text in pairs { fail = "has failed", stop = "has stopped", restart = "is restarting",
 			drain = "is draining" } do

@@ -137,7 +137,8 @@ describe("an edited policy", function()
 
   it("can still count replicas in a placement, and share values with the hooks", function()
     local policy = edited("placement", "  local owners, reason =",
-      "assert(plan:count(plan.brokers[1], 't') == 18) table.remove(candidates, 1) plan.avoid = plan.retired")
+      "assert(plan:count(plan.brokers[1], 't') == 18) table.remove(candidates, 1) plan.avoid = plan.retired " ..
+      "plan.bytes = 7 assert(plan.bytes == 7)")
     local layout = layout_with [[prepare = function(plan) plan.retired = "c" end,
       forbids = function(plan, _, m) return plan.new_topic.name == "u" and m.id == plan.avoid end]]
     local r = veena.try(policy, c:with{ topics = { { name = "u", partitions = 2 } } }, { topic = "u", layout = layout })

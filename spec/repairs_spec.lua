@@ -212,13 +212,20 @@ describe("the order of repairs", function()
     assert.same({ 1, 0 }, { count_aborts(true), count_aborts(false) })
   end)
 
-  it("lets no goal's rebuild displace the move of an earlier goal, which would start again first", function()
-    local layout = veena.policy{ source = API .. [[return require("shipped.layout").with(
-      { name = "retire", forbids = function(_, _, m) return m.id == "d" end },
-      { name = "spot", forbids = function(_, _, m) return m.id == "x" end })]] }
-    local c = fleet({ many("moving", 1, "a b d d>e"), many("waiting", 3, "a x b") }, { max_moves = 2 })
-    assert.same({}, veena.try(veena.shipped("rebalance"), c, { layout = layout }).intents)
-  end)
+  for name, condition in pairs{
+    ["a member"] = 'm.id == "d"',
+    ["a count"] = 'm.id == "d" and m.replicas >= 1',
+    ["the other replicas"] = 'm.id == "d" and #p.members == 2',
+  } do
+    it("lets no goal's rebuild displace a move that would start again first, for a rule on " .. name, function()
+      local layout = veena.policy{ source = API .. ([[return require("shipped.layout").with(
+        { name = "retire", forbids = function(_, p, m) return p.topic == "moving" and %s end },
+        { name = "spot", forbids = function(_, _, m) return m.id == "x" end })]]):format(condition) }
+      local c = fleet({ many("moving", 1, "a b d d>e"), many("staying", 1, "c f d"), many("waiting", 3, "a x b") },
+        { max_moves = 2 })
+      assert.same({}, veena.try(veena.shipped("rebalance"), c, { layout = layout }).intents)
+    end)
+  end
 
   it("never aborts a copy twice while nothing finishes", function()
     local SETS = { "a x y", "a x y", "b x y", "b c x", "d e y", "a b d", "c d f", "a e" }

@@ -115,17 +115,37 @@ local function move_forbidden(plan, is_alive, by_risk)
   })
 end
 
----Returns true if a step before the current one would plan the move again, and so take back its slot.
----@type fun(plan: engine.Plan, move: engine.Move): boolean
-local function is_planned_earlier(plan, move)
-  local from = assert(move.from)
+---@type fun(plan: engine.Plan, p: engine.Partition, m: engine.Member): boolean
+local function is_forbidden_earlier(plan, p, m)
   for i = 1, plan.positions[plan.goal] - 1 do
     local goal = plan.goals[i]
-    if (i == 1 or goal.is_hard) and goal.forbids(plan, move.p, from, from) then
+    if (i == 1 or goal.is_hard) and goal.forbids(plan, p, m, m) then
       return true
     end
   end
   return false
+end
+
+---Returns true if a step before the current one would plan the move again, and so take back its slot.
+---The model counts a running move as made, so the goals are asked with the move undone.
+---@type fun(plan: engine.Plan, move: engine.Move): boolean
+local function is_planned_earlier(plan, move)
+  local p = move.p
+  local from = assert(move.from)
+  local members = p.members
+  p.members = {}
+  for _, m in ipairs(members) do
+    if m ~= move.to then
+      table.insert(p.members, m)
+    end
+  end
+  model.account(p, from, 1)
+  model.account(p, move.to, -1)
+  local is_forbidden = is_forbidden_earlier(plan, p, from)
+  model.account(p, move.to, 1)
+  model.account(p, from, -1)
+  p.members = members
+  return is_forbidden
 end
 
 ---@type engine.Search

@@ -67,8 +67,8 @@ function steps.new(plan, functions)
     if run then
       methods[name] = methods[name] or function(_, ...) return run(plan, ...) end
       return methods[name]
-    elseif name == "draining" and rawget(values, name) ~= nil then -- The engine only lists them for the policy.
-      return values[name]
+    elseif (name == "draining" or SLOT_FIELDS[name] and not plan.slots) and rawget(values, name) ~= nil then
+      return values[name] -- The engine does not read these back, and a placement has no slots.
     elseif GETTERS[name] then
       return GETTERS[name](plan)
     elseif is_engine_field(plan, name) then

@@ -4781,6 +4781,8 @@ components:
         unreplicated: { type: boolean }
       required: [topic, topic_id, partition, epoch, leo]
     json_schema: { anyOf: [{ type: object, additionalProperties: {} }, { type: boolean }] }
+    label_change: { type: object, additionalProperties: { $ref: "#/components/schemas/label_value" } }
+    label_value: { anyOf: [{ type: string }, { type: boolean }] }
     last_change:
       type: object
       properties:
@@ -6429,8 +6431,10 @@ components:
         add: { type: integer, format: int64, minimum: 0 }
         drain: { type: array, items: { type: string }, maxItems: 1000 }
         fail: { type: array, items: { type: string }, maxItems: 1000 }
+        labels: { type: object, additionalProperties: { $ref: "#/components/schemas/label_change" } }
         restart: { type: array, items: { type: string }, maxItems: 1000 }
         stop: { type: array, items: { type: string }, maxItems: 1000 }
+        topic_labels: { type: object, additionalProperties: { $ref: "#/components/schemas/label_change" } }
     schema:
       type: object
       properties:

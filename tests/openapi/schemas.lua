@@ -155,7 +155,10 @@ return {
 	policy_try = [[source? kinds?:string{} lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}
 		assignment?:string|any{} old?:json_schema new?:json_schema request?:any{} passes?:uint view?:bool
 		page_token? params?:any{} show_params?:bool simulate?:scenario]],
-	scenario = "add?:uint drain?:string[] fail?:string[] stop?:string[] restart?:string[]",
+	scenario = [[add?:uint drain?:string[] fail?:string[] stop?:string[] restart?:string[]
+		labels?:label_change{} topic_labels?:label_change{}]],
+	label_change = "label_value{}",
+	label_value = "string|bool",
 	policy_trial = [[intents:trial_intent[] refused:trial_refusal[] logs:string[] reason? instructions:uint index:uint
 		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[]
 		params?:any{} defaults?:any{} simulation?:any{} worker_page_tokens?:string[] offline?:bool

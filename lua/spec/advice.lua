@@ -1,5 +1,6 @@
 -- Warnings about a policy, and about how it fits the other active ones.
 
+local maps = require "veena.spec.maps"
 local samples = require "veena.spec.samples"
 local veena = require "veena.spec"
 local warning_records = require "veena.spec.warnings"
@@ -32,15 +33,6 @@ local function add_private_modules(warnings, file, source)
   end
 end
 
-local function sorted_keys(map)
-  local keys = {}
-  for key in pairs(map) do
-    table.insert(keys, key)
-  end
-  table.sort(keys)
-  return keys
-end
-
 ---Returns the policy's own warnings, one for each function whose name is close to that of an optional one, and one for
 ---each use of a private module.
 ---@param policy userdata
@@ -58,7 +50,7 @@ function advice.warnings(policy)
     end
   end
   add_private_modules(warnings, info.name, info.source)
-  for _, name in ipairs(sorted_keys(info.lib)) do
+  for _, name in ipairs(maps.sorted_keys(info.lib)) do
     add_private_modules(warnings, "lib." .. name, info.lib[name])
   end
   return warnings

@@ -1,21 +1,13 @@
 -- The labels that a scenario changes, for members and for topics.
 
 local controller = require "veena.spec.controller"
+local maps = require "veena.spec.maps"
 local selectors = require "veena.spec.selectors"
 local veena = require "veena.spec"
 
 local labels = {}
 
 ---@alias veena.LabelChange table<string, string|false> new values by key; false removes a label
-
-local function sorted_keys(changes)
-  local keys = {}
-  for key in pairs(changes) do
-    table.insert(keys, key)
-  end
-  table.sort(keys)
-  return keys
-end
 
 ---Raises an error unless the scenario's field is missing, or has labels by name.
 ---@param field string
@@ -54,7 +46,7 @@ end
 function labels.apply(c, scenario)
   local items = {}
   for _, is_by_tag in ipairs{ true, false } do
-    for _, selector in ipairs(sorted_keys(scenario.labels or {})) do
+    for _, selector in ipairs(maps.sorted_keys(scenario.labels or {})) do
       if (selector:find("=", 1, true) ~= nil) == is_by_tag then
         for _, id in ipairs(selectors.select(c, selector)) do
           table.insert(items, { member = id, labels = with_nulls(scenario.labels[selector]) })
@@ -62,7 +54,7 @@ function labels.apply(c, scenario)
       end
     end
   end
-  for _, topic in ipairs(sorted_keys(scenario.topic_labels or {})) do
+  for _, topic in ipairs(maps.sorted_keys(scenario.topic_labels or {})) do
     table.insert(items, { topic = topic, labels = with_nulls(scenario.topic_labels[topic]) })
   end
   if not items[1] then

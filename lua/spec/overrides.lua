@@ -1,5 +1,6 @@
 -- Load a policy as a push or `policy set` would store it, and work out what that does to the fleet settings.
 
+local maps = require "veena.spec.maps"
 local veena = require "veena.spec"
 
 local overrides = {}
@@ -13,17 +14,6 @@ local PLACEMENT_ONLY =
 ---@field active? table the text that it replaces, with the operator's `params`
 ---@field params? table<string, any> new overrides; veena.null resets one
 ---@field is_held_back? boolean a server does not know fleet settings yet
-
----@param map table<string, any>
----@return string[]
-local function sorted_keys(map)
-  local names = {}
-  for name in pairs(map) do
-    names[#names + 1] = name
-  end
-  table.sort(names)
-  return names
-end
 
 local function without_params(text)
   return { source = text.source, name = text.name, lib = text.lib, engine = text.engine }
@@ -43,7 +33,7 @@ local function list_settings(c, change, warnings)
   local settings, given, applied = {}, change.params or {}, c.placement_overrides
   local function warn(text, ...) warnings[#warnings + 1] = text:format(...) end
   old = loads and old or {}
-  for _, name in ipairs(sorted_keys(veena.fleet_defaults)) do
+  for _, name in ipairs(maps.sorted_keys(veena.fleet_defaults)) do
     local value, now, is_own = given[name], c:setting(name), not was_shared and old[name] and applied[name] == nil
     if value ~= nil then
       settings[name] = value == veena.null and (new[name] or veena.fleet_defaults[name]) or value
@@ -60,7 +50,7 @@ local function list_settings(c, change, warnings)
         now == "" and "empty" or now)
     end
   end
-  for _, name in ipairs(sorted_keys(veena.rule_params)) do
+  for _, name in ipairs(maps.sorted_keys(veena.rule_params)) do
     if given[name] == nil and new[name] and not is_shared and (was_shared or applied[name] == nil) then
       warn(PLACEMENT_ONLY, name, name)
     elseif given[name] == nil and not new[name] and old[name] and not was_shared and applied[name] == nil then
@@ -72,7 +62,7 @@ end
 
 local function warn_about_tags(c, settings, warnings)
   local members = c:members()
-  for _, name in ipairs(sorted_keys(settings)) do
+  for _, name in ipairs(maps.sorted_keys(settings)) do
     local is_site, value = name:find("site"), settings[name]
     for tag in (type(value) == "string" and value ~= veena.fleet_defaults[name] and value or ""):gmatch("[^,%s]+") do
       local is_used = false
@@ -99,7 +89,7 @@ function overrides.apply(c, change, warnings)
   local function is_shared(name)
     return is_placement and not change.is_held_back and (veena.rule_params[name] or veena.fleet_defaults[name])
   end
-  for _, name in ipairs(sorted_keys(stored)) do
+  for _, name in ipairs(maps.sorted_keys(stored)) do
     if declared[name] == nil and not is_shared(name) then
       warnings[#warnings + 1] = ("%s: parameter '%s' is no longer declared; its value is dropped")
         :format(change.kind, name)
@@ -115,7 +105,7 @@ function overrides.apply(c, change, warnings)
       veena.params(veena.shipped("placement", { [name] = value })) -- It validates the value.
     end
   end
-  for _, name in ipairs(change.kind == "rebalance" and sorted_keys(veena.fleet_defaults) or {}) do
+  for _, name in ipairs(change.kind == "rebalance" and maps.sorted_keys(veena.fleet_defaults) or {}) do
     local value = params[name] or declared[name]
     warnings[#warnings + 1] = value ~= nil and value ~= c:setting(name)
       and ("the rebalance policy's parameter %s differs from the cluster setting of that name"):format(name) or nil

@@ -13,7 +13,7 @@ local causes = {}
 ---@field is_urgent? boolean see below
 ---@field reserves_bytes? boolean later moves wait while it waits for max_bytes
 ---@field displaces_needed? boolean while its partition rejects writes, it may abort a drain's move or a safer repair.
----Only the cause that is listed first may do that, since the aborted move would otherwise take its slot back.
+---Only the cause that is listed first may do that, since the aborted move would otherwise occupy its slot again.
 ---@field has_last_resort? boolean it may go to an avoided or a draining member; see drafts.lua
 
 ---@class engine.Waits

@@ -126,7 +126,7 @@ local function is_forbidden_earlier(plan, p, m)
   return false
 end
 
----Returns true if a step before the current one would plan the move again, and so take back its slot.
+---Returns true if a step before the current one would plan the move again, and so occupy its slot again.
 ---The model counts a running move as made, so the goals are asked with the move undone.
 ---@type fun(plan: engine.Plan, move: engine.Move): boolean
 local function is_planned_earlier(plan, move)

@@ -112,7 +112,9 @@ struct cluster_view {
 	struct worklists *worklists;              /* worklist.h; NULL: no run remembers what it has examined */
 	bool in_liveness;                         /* The liveness policy runs; see view_is_alive. */
 	bool in_review;                           /* It is a policy with its own `review`; see evidence.c. */
-	bool is_trial; /* The run only tests or previews a policy, so it looks for likely mistakes. */
+	bool is_trial;      /* The run only tests or previews a policy, so it looks for likely mistakes. */
+	bool repairs_only;  /* The engine plans nothing but repairs, since a policy with rules has failed. */
+	bool ignores_rules; /* The engine asks no rule of the rebalance, so that a preview shows the held moves. */
 	struct fsm_fleet fleet;
 	struct buf *obstacles;  /* of struct view_obstacle, one for each member; may be NULL */
 	struct str trial_drain; /* the member whose drain is only being predicted, or empty */

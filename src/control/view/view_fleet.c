@@ -149,7 +149,7 @@ static LUA_JUMPS int view_overview(lua_State *L)
 	const struct cluster_view *v = cluster_view_check(L);
 	uint64_t topics = 0;
 	view_check_read(L, fsm_count_topics(v->txn, &topics));
-	lua_createtable(L, 0, 7);
+	lua_createtable(L, 0, 9);
 	lua_set_integer(L, "members", (int64_t)v->members->count);
 	lua_set_bool(L, "is_built_in", v->sb && sandbox_is_trusted(v->sb));
 	lua_set_integer(L, "topics", (int64_t)(v->scope ? v->scope->topics.count : topics + v->other_topics));
@@ -157,6 +157,11 @@ static LUA_JUMPS int view_overview(lua_State *L)
 	lua_set_bool(L, "is_restoring", view_check_restore(v) != NULL);
 	lua_set_bool(L, "has_held_partitions", view_check_hold(v) != NULL);
 	lua_set_bool(L, "protects_logs", view_protects_logs(v));
+	/* Specs compare whole overviews, so these two are absent unless they are set. */
+	if (v->repairs_only)
+		lua_set_bool(L, "repairs_only", true);
+	if (v->ignores_rules)
+		lua_set_bool(L, "ignores_rules", true);
 	return 1;
 }
 

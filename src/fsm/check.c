@@ -401,6 +401,24 @@ static int check_schema(struct check *c, struct str key, struct str value)
 	return row_key_parse(key, &topic, &version) ? 0 : wrong(c, STORE_SCHEMAS, key, "not a version's key");
 }
 
+/* A cause that outlived its move would be taken for that of the next move to the same member. */
+static int check_move_causes(struct check *c, struct str key, struct str value)
+{
+	const size_t prefix = PENDING_CAUSE.len + 1;
+	struct place row;
+	struct str topic;
+	uint32_t partition;
+	if (key.len < prefix || !str_starts(key, PENDING_CAUSE) ||
+	    !key_place_parse((struct str){ key.p + prefix, key.len - prefix }, &topic, &partition))
+		return 0;
+	const int rc = place_load(&c->reader, topic, partition, &row);
+	if (rc && rc != ERR_NOTFOUND)
+		return failed(c, rc);
+	if (rc || !move_causes_match_place(value, &row))
+		return wrong(c, STORE_X_PENDING, key, "the move is not in flight");
+	return 0;
+}
+
 /* Each derived row was asked for by a record, and no row more. */
 static int check_row_counts(struct check *c)
 {
@@ -470,6 +488,8 @@ int fsm_check(struct store_txn *txn, struct err *e)
 		rc = for_each(&c, STORE_X_MEMBER, check_member_row);
 	if (rc == 0)
 		rc = for_each(&c, STORE_X_BY_MEMBER, check_held);
+	if (rc == 0)
+		rc = for_each(&c, STORE_X_PENDING, check_move_causes);
 	if (rc == 0)
 		rc = check_row_counts(&c);
 	if (rc == 0)

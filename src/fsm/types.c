@@ -131,6 +131,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_INVENTORY_3] = fsm_inventory,
 	[CMD_MEMBER_DOWN] = fsm_member_down,
 	[CMD_MOVE_CANCEL] = fsm_move_cancel,
+	[CMD_MOVE_CAUSE] = fsm_move_cause,
 	[CMD_DRAIN_STATUS] = fsm_drain_status,
 	[CMD_MIN_IN_SYNC_WANTED] = fsm_min_in_sync_wanted,
 	[CMD_MAINTENANCE_START] = fsm_maintenance_start,

@@ -160,7 +160,8 @@
 	X(BROKER_PORTS, 160, "broker ports", cmd_broker_ports, cmd_broker_ports_type)                                  \
 	X(TOPIC_OPTIONS, 161, "topic options", cmd_topic_options, cmd_topic_options_type)                              \
 	X(RECOVERY_PROVISIONAL, 162, "provisional resume", cmd_recovery_resume, cmd_recovery_provisional_type)         \
-	X(MIGRATE_7, 163, "migrate to format 7", cmd_migrate, cmd_migrate_type)
+	X(MIGRATE_7, 163, "migrate to format 7", cmd_migrate, cmd_migrate_type)                                        \
+	X(MOVE_CAUSE, 164, "move cause", cmd_move_cause, cmd_move_cause_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -169,7 +170,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 163 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 164 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

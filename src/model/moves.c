@@ -1,6 +1,40 @@
 /* Field tables of the commands in moves.h. */
 #include "model/moves.h"
 
+static const char *const cause_names[MOVE_CAUSE_COUNT] = {
+	[MOVE_CAUSE_UNKNOWN] = "",
+	[MOVE_CAUSE_OPERATOR] = "operator",
+	[MOVE_CAUSE_REPAIR] = "repair",
+	[MOVE_CAUSE_REPLICA_COUNT] = "replica_count",
+	[MOVE_CAUSE_DRAIN] = "drain",
+	[MOVE_CAUSE_POOL] = "pool",
+	[MOVE_CAUSE_FULL_DISK] = "full_disk",
+	[MOVE_CAUSE_GOAL] = "goal",
+	[MOVE_CAUSE_BALANCE] = "balance",
+};
+
+struct str move_cause_name(enum move_cause cause)
+{
+	return str_of(cause_names[cause]);
+}
+
+enum move_cause move_cause_parse(struct str name)
+{
+	for (enum move_cause cause = MOVE_CAUSE_OPERATOR; cause < MOVE_CAUSE_COUNT; cause++) {
+		if (str_is(name, cause_names[cause]))
+			return cause;
+	}
+	return MOVE_CAUSE_UNKNOWN;
+}
+
+static const struct field move_cause_fields[] = {
+	FIELD(STR, cmd_move_cause, topic, "topic", 0),
+	FIELD(I64, cmd_move_cause, partition, "partition", 0),
+	FIELD(STR, cmd_move_cause, target, "target", 0),
+	FIELD(STR, cmd_move_cause, cause, "cause", 0),
+};
+const struct record_type cmd_move_cause_type = RECORD_TYPE("move cause", cmd_move_cause, move_cause_fields);
+
 static const struct field move_cancel_fields[] = {
 	FIELD(STR, cmd_move_cancel, topic, "topic", 0),
 	FIELD(STR, cmd_move_cancel, expect_id, "expect_id", 0),

@@ -7,6 +7,31 @@
 #define OBSTACLE_CODE_MAX 31
 #define OBSTACLE_MESSAGE_MAX 400
 
+/* Why a move was started. These numbers are stored. */
+enum move_cause {
+	MOVE_CAUSE_UNKNOWN,
+	MOVE_CAUSE_OPERATOR,
+	MOVE_CAUSE_REPAIR,
+	MOVE_CAUSE_REPLICA_COUNT,
+	MOVE_CAUSE_DRAIN,
+	MOVE_CAUSE_POOL,
+	MOVE_CAUSE_FULL_DISK,
+	MOVE_CAUSE_GOAL,
+	MOVE_CAUSE_BALANCE,
+	MOVE_CAUSE_COUNT
+};
+
+struct str move_cause_name(enum move_cause cause); /* empty for MOVE_CAUSE_UNKNOWN */
+enum move_cause move_cause_parse(struct str name); /* MOVE_CAUSE_UNKNOWN for any other word */
+
+/* Record the cause of the move to `target`, which an earlier command of the same entry has started. */
+struct cmd_move_cause {
+	struct str topic;
+	int64_t partition;
+	struct str target;
+	struct str cause;
+};
+
 /* Abort a move of either kind. Unlike the removal of a replica, it cannot hit one whose move has just finished. */
 struct cmd_move_cancel {
 	struct str topic, expect_id;
@@ -35,5 +60,6 @@ struct cmd_min_in_sync_wanted {
 };
 
 extern const struct record_type cmd_move_cancel_type, cmd_drain_status_type, cmd_min_in_sync_wanted_type;
+extern const struct record_type cmd_move_cause_type;
 
 #endif /* MODEL_MOVES_H */

@@ -91,6 +91,7 @@
 	X(version,         INTEGER, 1, 0, 1, 7,    STATED,  version) \
 	X(target_id,       ANY,     1, 0, 1, 1,    STORED,  target_id) \
 	X(move_id,         INTEGER, 1, 0, 1, 7,    STATED,  move_id) \
+	X(move_cause,      TEXT,    1, 0, 1, 7,    BUILT,   move_cause) \
 	X(pinned,          ANY,     1, 0, 1, 1,    BUILT,   pinned) \
 	X(fault,           TEXT,    1, 0, 1, 3,    BUILT,   fault) \
 	X(fault_reason,    TEXT,    1, 0, 1, 3,    BUILT,   fault_reason) \
@@ -112,6 +113,8 @@
 	X(eligible,        ANY,     1, 0, 1, 2,    BUILT,   eligible) \
 	X(coming,          ANY,     1, 0, 1, 1,    BUILT,   coming) \
 	X(replaces,        TEXT,    1, 0, 1, 1,    BUILT,   replaces) \
+	X(cause,           TEXT,    1, 0, 1, 7,    BUILT,   replica_cause) \
+	X(copied,          NUMBER,  1, 0, 0, 7,    BUILT,   copied) \
 	X(leo,             INTEGER, 1, 0, 1, 2,    BUILT,   leo) \
 	X(last_epoch,      INTEGER, 1, 0, 1, 2,    BUILT,   last_epoch) \
 	X(lagging,         ANY,     1, 0, 1, 2,    BUILT,   lagging) \

@@ -152,6 +152,8 @@ enum svc_verdict svc_write_check_match(struct svc_task *t, const char *what, uin
 bool svc_write_entry_enabled(struct svc_task *t, unsigned type);
 enum svc_verdict svc_write_require_entry(struct svc_task *t, unsigned type, struct svc_answer *a);
 void svc_write_fail_held_back(struct svc_task *t, unsigned type, struct svc_answer *a);
+/* Record that an operator has asked for the move that the write starts, unless a server cannot store that yet. */
+void svc_write_add_operator_cause(struct svc_task *t, struct str topic, int64_t partition, struct str target);
 /* Announce that the write takes partitions out of service, or takes effect later. The warning is added to the JSON of
  * the response or dry run. It replaces an earlier one with the same static `code`. */
 void svc_write_warn(struct svc_task *t, const char *code, uint64_t partitions, const char *fmt, ...) PRINTF_LIKE(4, 5);

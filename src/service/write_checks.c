@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fsm/partitions/move_causes.h"
 #include "service/auth/auth.h"
 #include "service/legacy_entries.h"
 #include "service/write.h"
@@ -79,6 +80,12 @@ enum svc_verdict svc_write_add(struct svc_task *t, struct store_txn *txn, unsign
 {
 	RETURN_UNLESS_OK(svc_write_add_dependent(t, type, command, a));
 	return svc_write_validate(t, txn, type, command, a, rc);
+}
+
+void svc_write_add_operator_cause(struct svc_task *t, struct str topic, int64_t partition, struct str target)
+{
+	if (!node_held_back_by(svc_node_status(t->svc, NULL), CMD_MOVE_CAUSE))
+		fsm_add_move_cause(&t->write->entry, topic, partition, target, MOVE_CAUSE_OPERATOR);
 }
 
 static enum svc_verdict add_built(struct svc_task *t, struct store_txn *txn, const struct entry_builder *commands,

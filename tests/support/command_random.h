@@ -96,6 +96,7 @@ enum dice_what {
 	DICE_ACTION,
 	DICE_CONDITION,
 	DICE_SHARD_STATE,
+	DICE_MOVE_CAUSE,
 	DICE_ONE,
 	DICE_PARTITION,
 	DICE_PARTITIONS,
@@ -141,6 +142,7 @@ static const struct dice_rule dice_texts[] = {
 	{ "sealed tuple", NULL, DICE_NOTHING },
 	{ "recovered topic", "id", DICE_ID },
 	{ "shard status", "state", DICE_SHARD_STATE },
+	{ "move cause", "cause", DICE_MOVE_CAUSE },
 	{ "replica fault", "state", DICE_CONDITION },
 	{ NULL, "predecessor", DICE_KEY },
 	{ NULL, "topic_id", DICE_ID },
@@ -262,6 +264,7 @@ static inline struct str dice_text(struct command_dice *d, const struct record_t
 	case DICE_KIND: return DICE_WORD(d, "server", "broker");
 	case DICE_POLICY: return DICE_WORD(d, "drain", "placement", "weather");
 	case DICE_ACTION: return DICE_WORD(d, "create", "admin", "member");
+	case DICE_MOVE_CAUSE: return DICE_WORD(d, "repair", "drain", "operator", "nothing");
 	case DICE_SHARD_STATE: return DICE_WORD(d, "starting", "running", "failed");
 	case DICE_CONDITION: return DICE_WORD(d, "failed", "starting", "leader_unreachable");
 	default: return DICE_WORD(d, "one", "two", "h:1");

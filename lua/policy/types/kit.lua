@@ -80,6 +80,7 @@ local KIT = [[
 ---@field replicas? string[]
 ---@field leader? string
 ---@field abort? boolean
+---@field cause? string
 ---@field member? string
 ---@field dead? boolean
 ---@field remove? boolean
@@ -89,6 +90,15 @@ local KIT = [[
 ---@field rule? string
 ---@field goal? string
 ---@field reason? string
+
+---@class spec.Queue the moves that a pass has left waiting
+---@field repairs integer
+---@field repair_bytes integer
+---@field drains integer
+---@field drain_bytes integer
+---@field sources { id: string, cause: string }[]
+---@field waits { topic: string, partition: integer, cause: string, code: string, rule: string?, reason: string }[]
+---@field rules { name: string, cause: string, count: integer, topic: string, partition: integer, reason: string? }[]
 
 ---@class spec.Trial
 ---@field intents spec.Intent[]
@@ -103,6 +113,7 @@ local KIT = [[
 ---@field summary? string
 ---@field obstacles? table[]
 ---@field planned_by? string[]
+---@field queue? spec.Queue
 ---@field offline? spec.Intent
 
 ---@class spec.Timeline

@@ -69,6 +69,8 @@ local POLICIES = [[
 ---@field children? string[]
 ---@field labels table<string, string?>
 
+---@alias veena.MoveCause "repair"|"replica_count"|"drain"|"pool"|"full_disk"|"goal"|"balance"
+
 ---@class veena.Replica
 ---@field id string
 ---@field in_sync boolean
@@ -77,6 +79,8 @@ local POLICIES = [[
 ---@field early? boolean
 ---@field coming? boolean
 ---@field replaces? string
+---@field cause? veena.MoveCause|"operator" why it was added, until its move ends; nil if that is unknown
+---@field copied? number the fraction of the leader's log that it has while it is `coming`; nil if that is unknown
 ---@field eligible? boolean
 ---@field lagging? boolean
 ---@field best? boolean
@@ -95,6 +99,7 @@ local POLICIES = [[
 ---@field version integer
 ---@field target_id? string
 ---@field move_id? integer
+---@field move_cause? veena.MoveCause|"operator" why it moves to `target_id`; nil if that is unknown
 ---@field pinned? boolean
 ---@field leader_epoch? integer
 ---@field preferred? string
@@ -121,6 +126,7 @@ local POLICIES = [[
 ---@field from? string
 ---@field leader? string
 ---@field abort? boolean
+---@field cause? veena.MoveCause recorded with the move that `to` starts
 ---@field goal? string
 ---@field reason? string
 

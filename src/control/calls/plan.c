@@ -29,8 +29,8 @@ static LUA_JUMPS struct str field_text(lua_State *L, struct arena *a, const char
 
 static LUA_JUMPS void check_fields(lua_State *L)
 {
-	static const char *const names[] = { "topic", "partition", "to",   "from", "leader",
-		                             "abort", "reason",    "goal", NULL };
+	static const char *const names[] = { "topic", "partition", "to",   "from",  "leader",
+		                             "abort", "reason",    "goal", "cause", NULL };
 	for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
 		const char *key = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : luaL_typename(L, -2);
 		size_t i = 0;
@@ -39,6 +39,19 @@ static LUA_JUMPS void check_fields(lua_State *L)
 		if (!names[i])
 			luaL_error(L, "plan: unknown intent field '%s'", key);
 	}
+}
+
+/* A policy cannot claim that an operator has asked for its move. */
+static LUA_JUMPS enum move_cause read_cause(lua_State *L, struct arena *a)
+{
+	const struct str name = field_text(L, a, "cause", LUA_NAME_READ);
+	const enum move_cause cause = move_cause_parse(name);
+	if (name.len > 0 && (cause == MOVE_CAUSE_UNKNOWN || cause == MOVE_CAUSE_OPERATOR))
+		luaL_error(L,
+		           "plan: unknown cause '%s'; expected repair, replica_count, drain, pool, full_disk, goal or "
+		           "balance",
+		           name.p);
+	return cause;
 }
 
 static LUA_JUMPS void read_intent(lua_State *L, struct arena *a, struct plan_intent *out)
@@ -60,6 +73,7 @@ static LUA_JUMPS void read_intent(lua_State *L, struct arena *a, struct plan_int
 	out->leader = field_text(L, a, "leader", LUA_NAME_READ);
 	out->reason = field_text(L, a, "reason", PLAN_REASON_MAX);
 	out->goal = field_text(L, a, "goal", PLAN_REASON_MAX);
+	out->cause = read_cause(L, a);
 	if ((out->to.len + out->from.len > 0) + (out->leader.len > 0) + out->abort != 1)
 		luaL_error(L, "plan: an intent needs one of 'to', 'from' (or both), 'leader' and 'abort'");
 }

@@ -25,6 +25,7 @@ struct plan_intent {
 	                              * less, or both, and who leads */
 	struct str reason;           /* the policy's; "" = none */
 	struct str goal;             /* that planned it; "" = none */
+	enum move_cause cause;       /* of the move that `to` starts */
 	/* filled by plan_validate */
 	const char *refused; /* stable word; NULL: to be proposed */
 	struct str topic_id, owner, target;

@@ -10,6 +10,7 @@
 #include "control/view/view_scope.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/move_causes.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "model/entry.h"
@@ -34,6 +35,8 @@ static void add_intent(struct passes *p, struct entry_builder *b, const struct p
 	p->only_evens_counts &= creates_could_replace(&p->lane.lv.view, in);
 	plan_add_intent(b, in, p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES],
 	                transfer && pass_held_back(p, CMD_LEADER_ELECT, true));
+	if (!node_held_back_by(&p->lane.lv.status, CMD_MOVE_CAUSE) && in->to.len > 0)
+		fsm_add_move_cause(b, in->topic, in->partition, in->to, in->cause);
 	log_info(event, "topic=" STR_FMT " partition=%lld from=" STR_FMT " to=" STR_FMT " reason=\"" STR_FMT "\"",
 	         STR_ARG(in->topic), (long long)in->partition, STR_ARG(from), STR_ARG(to), STR_ARG(in->reason));
 }

@@ -118,6 +118,7 @@ void decision_begin_plan(struct passes *p, const struct plan_result *plan, uint6
 			.from = in->from,
 			.reason = in->reason,
 			.code = in->refused,
+			.cause = in->cause,
 		};
 	}
 	struct decision_draft d = {

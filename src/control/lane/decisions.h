@@ -49,6 +49,7 @@ struct decision_intent {
 	struct str reason;
 	const char *code; /* static: why the core refused it; NULL: it is to be proposed */
 	struct str rule;  /* of the liveness policy */
+	enum move_cause cause;
 };
 
 struct reviews;

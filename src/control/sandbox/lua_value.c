@@ -17,6 +17,30 @@ void lua_set_str(lua_State *L, const char *key, struct str s)
 	lua_setfield(L, -2, key);
 }
 
+void lua_set_unlisted(lua_State *L, const char *key)
+{
+	const int table = lua_absindex(L, -2);
+	luaL_checkstack(L, 3, NULL);
+	if (luaL_getmetafield(L, table, "__index") == LUA_TNIL) {
+		lua_newtable(L);
+		lua_createtable(L, 0, 1);
+		lua_pushvalue(L, -2);
+		lua_setfield(L, -2, "__index");
+		lua_setmetatable(L, table);
+	}
+	lua_insert(L, -2);
+	lua_setfield(L, -2, key);
+	lua_pop(L, 1);
+}
+
+void lua_set_unlisted_str(lua_State *L, const char *key, struct str s)
+{
+	if (s.len == 0)
+		return;
+	lua_push_str(L, s);
+	lua_set_unlisted(L, key);
+}
+
 void lua_set_integer(lua_State *L, const char *key, int64_t v)
 {
 	lua_pushinteger(L, v);

@@ -25,6 +25,10 @@ LUA_JUMPS void lua_write_json(lua_State *L, int index, struct json_writer *w);
 LUA_JUMPS void lua_set_str(lua_State *L, const char *key, struct str s);
 LUA_JUMPS void lua_set_integer(lua_State *L, const char *key, int64_t v);
 LUA_JUMPS void lua_set_bool(lua_State *L, const char *key, bool v);
+/* Pops a value, and makes it a field of the table below that can be read, but that `pairs` does not list. The table
+ * must have no metatable other than the one that this gives it. */
+LUA_JUMPS void lua_set_unlisted(lua_State *L, const char *key);
+LUA_JUMPS void lua_set_unlisted_str(lua_State *L, const char *key, struct str s); /* An empty `s` sets nothing. */
 
 /* Copies the value at `index` of `from` onto the top of `to`, another state: plain data only (nil, booleans, numbers,
  * texts, null, tables of those, at most 96 deep); anything else raises in `to`. Marks of lists are kept. */

@@ -288,6 +288,7 @@ static LUA_JUMPS void add_migration(lua_State *L, struct spec_cluster *c)
 		format = FSM_FORMAT_NEWEST;
 	if (format < FSM_FORMAT_1 || format > FSM_FORMAT_NEWEST)
 		luaL_error(L, "format must be %d to %d", FSM_FORMAT_1, FSM_FORMAT_NEWEST);
+	c->lacks_causes = format < FSM_FORMAT_7;
 	if (format > FSM_FORMAT_1)
 		entry_builder_add(&c->builder, (enum command_type)fsm_formats[format].migrate_type,
 		                  &(struct cmd_migrate){ 1 });

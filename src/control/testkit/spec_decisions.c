@@ -13,6 +13,7 @@ struct kept_intent {
 	size_t position;  /* among the decision's intents that the core did not refuse */
 	const char *code; /* why it was refused, by the core or by the state machine */
 	bool is_applied;
+	enum move_cause cause;
 };
 
 /* One decision while its intents are written. */
@@ -22,6 +23,7 @@ struct writing {
 	struct buf json;
 	struct json_writer w;
 	size_t position;
+	enum move_cause cause; /* of the current intent */
 };
 
 static struct str take_json(struct writing *out)
@@ -48,7 +50,7 @@ static void begin_intent(struct writing *out, struct str reason)
 static void end_intent(struct writing *out, const char *refused)
 {
 	json_end_object(&out->w);
-	const struct kept_intent kept = { take_json(out), out->d->count, out->position, refused, false };
+	const struct kept_intent kept = { take_json(out), out->d->count, out->position, refused, false, out->cause };
 	buf_put(&out->d->intents, &kept, sizeof(kept));
 	out->position += !refused;
 }
@@ -101,6 +103,7 @@ static void keep_intents(struct writing *out)
 	const struct decision_draft *draft = out->draft;
 	for (const struct decision_intent *in = draft->items; in < draft->items + draft->count; in++) {
 		const bool is_change = draft->kind == POLICY_REBALANCE && in->verb != DECISION_LEADER;
+		out->cause = in->cause;
 		if (in->verb == DECISION_WAIT)
 			continue;
 		if (!is_change && !in->code) {
@@ -219,6 +222,7 @@ void spec_decisions_push(lua_State *L, const struct spec_decisions *d)
 		lua_push_json(L, all[i].json);
 		if (all[i].code)
 			lua_set_str(L, "refused", str_of(all[i].code));
+		lua_set_unlisted_str(L, "cause", move_cause_name(all[i].cause));
 		lua_rawseti(L, -2, ++count);
 	}
 	lua_setfield(L, -2, "intents");

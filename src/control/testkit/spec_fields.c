@@ -102,6 +102,23 @@ void spec_split_fields(lua_State *L, enum view_record record)
 	}
 }
 
+enum move_cause spec_read_cause(lua_State *L, const struct spec_cluster *c, int table, const char *name)
+{
+	enum move_cause cause = MOVE_CAUSE_UNKNOWN;
+	if (lua_getfield(L, table, name) != LUA_TNIL) {
+		const char *word = luaL_tolstring(L, -1, NULL);
+		cause = move_cause_parse(str_of(word));
+		if (cause == MOVE_CAUSE_UNKNOWN && !c->ignore_unknown)
+			luaL_error(L,
+			           "unknown `%s` '%s'; expected repair, replica_count, drain, pool, full_disk, goal, "
+			           "balance or operator",
+			           name, word);
+		lua_pop(L, 1);
+	}
+	lua_pop(L, 1);
+	return cause;
+}
+
 void spec_state_value(lua_State *L, struct spec_cluster *c, struct fsm_report_key subject, const char *name,
                       const char *text)
 {

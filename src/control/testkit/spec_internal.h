@@ -54,6 +54,7 @@ struct spec_cluster {
 	bool follows;                      /* from another: records may be there already */
 	bool lacks_load;                   /* Its description says that no partition has ever had a report. */
 	bool has_members;                  /* Its description has had one so far. */
+	bool lacks_causes;                 /* It is described in a format that records no causes of moves. */
 	bool is_of_workers;                /* Its members are workers, and its topics stateless. */
 	bool is_borrowed;                  /* fsm and view are a node's own: the cluster of now */
 	bool has_reporters;                /* c:report was called: reports age, and change only through it */
@@ -105,6 +106,8 @@ LUA_JUMPS void spec_state_value(lua_State *L, struct spec_cluster *c, struct fsm
                                 const char *text);
 LUA_JUMPS void spec_state_integer(lua_State *L, struct spec_cluster *c, struct fsm_report_key subject, const char *name,
                                   int64_t value);
+/* Reads the cause of a move from a field of the table. Returns MOVE_CAUSE_UNKNOWN for nil. */
+LUA_JUMPS enum move_cause spec_read_cause(lua_State *L, const struct spec_cluster *c, int table, const char *name);
 
 /* ---- spec_members.c ---- */
 

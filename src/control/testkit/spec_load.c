@@ -203,6 +203,16 @@ static LUA_JUMPS void read_fault(lua_State *L, struct spec_cluster *c, int recor
 	lua_settop(L, top);
 }
 
+static LUA_JUMPS void read_copied(lua_State *L, struct spec_cluster *c, int replica, struct fsm_report_key key)
+{
+	if (lua_getfield(L, replica, "copied") == LUA_TNIL)
+		return;
+	const double copied = lua_tonumber(L, -1);
+	if (!(copied >= 0 && copied <= 1))
+		luaL_error(L, "`copied` of a replica must be a number from 0 to 1");
+	spec_state_integer(L, c, key, "copied", llround(copied * VIEW_COPIED_SCALE));
+}
+
 static LUA_JUMPS void read_replica_facts(lua_State *L, struct spec_cluster *c, int record,
                                          const struct view_partition *p)
 {
@@ -215,6 +225,7 @@ static LUA_JUMPS void read_replica_facts(lua_State *L, struct spec_cluster *c, i
 			const struct fsm_report_key key = view_replica_key(p->topic, p->partition, id);
 			read_fault(L, c, top + 2, view_fault_key(id, p->topic, p->partition));
 			spec_read_stated(L, c, top + 2, VIEW_REPLICA, key);
+			read_copied(L, c, top + 2, key);
 			lua_pushvalue(L, top + 2);
 			read_stall(L, c, key);
 		}
@@ -446,6 +457,18 @@ static void add_bytes(struct cluster_view *v, struct fsm_holders x, struct fsm_h
 	}
 }
 
+/* A new replica starts from nothing, whatever an earlier one had copied. */
+static LUA_JUMPS void forget_progress(lua_State *L, struct spec_cluster *c, const struct view_partition *before,
+                                      const struct fsm_replicas *now)
+{
+	for (const struct fsm_replica *r = now->items; r < now->items + now->count; r++) {
+		if (!r->coming || fsm_replicas_find(&before->set, r->id))
+			continue;
+		put(c, view_partition_key(FSM_REPORT_MOVE, before), NULL, 0);
+		spec_state_value(L, c, view_replica_key(before->topic, before->partition, r->id), "copied", NULL);
+	}
+}
+
 static LUA_JUMPS void update_partition(lua_State *L, struct spec_cluster *c, struct tracked *t)
 {
 	const struct view_partition *p = &t->before;
@@ -466,6 +489,7 @@ static LUA_JUMPS void update_partition(lua_State *L, struct spec_cluster *c, str
 	/* The kit's progress has no move id. After a move, it stays as the partition's last size. */
 	if (owner.move_id != p->owner.move_id && owner.target.len)
 		put(c, view_partition_key(FSM_REPORT_MOVE, p), NULL, 0);
+	forget_progress(L, c, p, &set);
 	if (c->has_reporters) {
 		fsm_load_note_holders(c->view.reports, view_partition_key(FSM_REPORT_PARTITION_STATS, p), before, now,
 		                      (int64_t)c->view.now_s);

@@ -11,6 +11,7 @@
 #include "control/view/view_show.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/facts.h"
+#include "fsm/partitions/move_causes.h"
 #include "fsm/partitions/placements.h"
 #include "fsm/workers/workers.h"
 #include "model/commands.h"
@@ -410,9 +411,36 @@ static LUA_JUMPS bool place_shard(lua_State *L, struct spec_cluster *c, const st
 	return a->owner_id.len > 0;
 }
 
+/* Reads the field `name` of the table at `index` as the cause of the move to `target`. */
+static LUA_JUMPS void add_cause(lua_State *L, struct spec_cluster *c, const struct assignment *a, struct str target,
+                                int index, const char *name)
+{
+	const enum move_cause cause = spec_read_cause(L, c, index, name);
+	if (cause != MOVE_CAUSE_UNKNOWN && c->lacks_causes)
+		luaL_error(L, "`%s` needs format 7", name);
+	fsm_add_move_cause(&c->builder, a->topic, a->partition, target, cause);
+}
+
+/* `record` is the spec's own table, because a copy lacks the causes that a view has left unlisted. */
+static LUA_JUMPS void add_causes(lua_State *L, struct spec_cluster *c, const struct assignment *a, struct str target,
+                                 int record)
+{
+	const int top = lua_gettop(L);
+	add_cause(L, c, a, target, record, "move_cause");
+	const bool has_replicas = lua_getfield(L, record, "replicas") == LUA_TTABLE;
+	for (lua_Integer i = 1; has_replicas && lua_rawgeti(L, top + 1, i) != LUA_TNIL; i++) {
+		if (lua_istable(L, top + 2))
+			add_cause(L, c, a, spec_field_text(L, c, top + 2, "id", ""), top + 2, "cause");
+		lua_settop(L, top + 1);
+	}
+	lua_settop(L, top);
+	spec_end_entry(L, c);
+}
+
 static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 {
 	spec_check_item(L, c, "assignments", "a table");
+	const int record = lua_gettop(L);
 	struct fsm_replicas set;
 	struct assignment a;
 	spec_copy_table(L);
@@ -447,6 +475,7 @@ static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 		spec_add_command(
 		    L, c, CMD_MOVE_TARGET,
 		    &(struct cmd_move_target){ .topic = a.topic, .partition = a.partition, .target = target });
+	add_causes(L, c, &a, target, record);
 	if (pinned)
 		spec_add_command(L, c, CMD_PARTITION_PIN,
 		                 &(struct cmd_partition_pin){ a.topic, a.partition, find_id(L, c, a.topic), true });

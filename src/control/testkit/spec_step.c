@@ -11,7 +11,9 @@
 #include "control/calls/plan.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
+#include "fsm/formats.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/move_causes.h"
 #include "fsm/partitions/placements.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
@@ -182,6 +184,7 @@ static LUA_JUMPS void apply_partition(lua_State *L, struct spec_cluster *c, stru
 	const bool elects = in.leader.len > 0 || (flag_of(L, "leader") && in.to.len + in.from.len == 0);
 	const bool gives_up = in.abort && flag_of(L, "member"); /* by the liveness policy */
 	struct spec_partition s;
+	in.cause = spec_read_cause(L, c, -1, "cause");
 	lua_getfield(L, -1, "partition");
 	in.partition = luaL_checkinteger(L, -1);
 	spec_find_partition(L, c, from, topic, in.partition, &s);
@@ -199,6 +202,8 @@ static LUA_JUMPS void apply_partition(lua_State *L, struct spec_cluster *c, stru
 		                  &owners, replicated, false);
 	} else if (plan_load_intent(&from->view, &c->step, &in) == 0) {
 		plan_add_intent(&c->builder, &in, 0, false);
+		if (fsm_get_format(from->view.txn) >= FSM_FORMAT_7)
+			fsm_add_move_cause(&c->builder, topic, in.partition, in.to, in.cause);
 	} else {
 		luaL_error(L, "the state could not be read");
 	}

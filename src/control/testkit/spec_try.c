@@ -205,6 +205,8 @@ static LUA_JUMPS void try_plan(lua_State *L, struct trial *t)
 		set_text(L, -1, "to", in->to);
 		set_text(L, -1, "from", in->from);
 		set_text(L, -1, "leader", in->leader);
+		/* Released specs compare whole intents. */
+		lua_set_unlisted_str(L, "cause", move_cause_name(in->cause));
 		sort_in(L, in->refused);
 	}
 }

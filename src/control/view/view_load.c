@@ -192,6 +192,39 @@ VIEW_SHOW(last_bytes)
 		view_put_number(out, name, size);
 }
 
+static double get_fraction(uint64_t done, uint64_t total)
+{
+	if (total == 0)
+		return 0;
+	return done < total ? (double)done / (double)total : 1;
+}
+
+/* The kit's brokers have no offsets, and report the bytes of a new replica instead. */
+static bool get_described_fraction(const struct view_subject *s, double *out)
+{
+	const struct fsm_report_key key = view_partition_key(FSM_REPORT_MOVE, s->partition);
+	struct fsm_move_progress progress;
+	if (fsm_reports_get(s->v->reports, key, &progress, s->v->reports_ms) >= 0) {
+		*out = get_fraction(progress.copied_bytes, progress.total_bytes);
+		return true;
+	}
+	const int64_t stated = view_get_stated_integer(s->v, view_subject_key(s), "copied", -1);
+	*out = (double)stated / VIEW_COPIED_SCALE;
+	return stated >= 0;
+}
+
+VIEW_SHOW(copied)
+{
+	double fraction;
+	if (!s->replica->coming)
+		return;
+	const struct fsm_replica *leader = fsm_replicas_find(&s->partition->set, s->partition->owner.owner);
+	if (!s->v->log_ends && get_described_fraction(s, &fraction))
+		view_put_unlisted_number(out, s, name, fraction);
+	else if (leader && leader->leo.set && s->replica->leo.set)
+		view_put_unlisted_number(out, s, name, get_fraction(s->replica->leo.value, leader->leo.value));
+}
+
 VIEW_SHOW(progress)
 {
 	struct fsm_move_progress progress;

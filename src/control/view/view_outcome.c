@@ -5,12 +5,13 @@
 #include "codec/utf8.h"
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "control/view/view_queue.h"
 
 #define OUTCOME_KEY "veena.outcome"
 #define GOALS_MAX 64
 #define TEXT_MAX 512 /* bytes */
 
-/* outcome{ state =, reason =, summary =, obstacles =, planned_by = } */
+/* outcome{ state =, reason =, summary =, obstacles =, planned_by =, queue = } */
 static LUA_JUMPS int view_outcome(lua_State *L)
 {
 	(void)cluster_view_check(L);
@@ -35,7 +36,7 @@ static struct str pop_text(lua_State *L, struct arena *a)
 	return arena_str(a, str_of(text));
 }
 
-static LUA_JUMPS struct str read_text(lua_State *L, const char *name, struct arena *a)
+struct str view_read_text(lua_State *L, const char *name, struct arena *a)
 {
 	lua_getfield(L, -1, name);
 	return pop_text(L, a);
@@ -65,11 +66,11 @@ static LUA_JUMPS void read_obstacles(lua_State *L, struct arena *a, struct view_
 		struct view_goal_obstacle *list = arena_alloc(a, GOALS_MAX * sizeof(*list));
 		size_t count = 0;
 		while (count < GOALS_MAX && lua_rawgeti(L, top + 1, (lua_Integer)count + 1) == LUA_TTABLE) {
-			list[count].goal = read_text(L, "goal", a);
-			list[count].code = read_text(L, "code", a);
-			list[count].name = read_text(L, "name", a);
-			list[count].reason = read_text(L, "reason", a);
-			list[count].summary = read_text(L, "summary", a);
+			list[count].goal = view_read_text(L, "goal", a);
+			list[count].code = view_read_text(L, "code", a);
+			list[count].name = view_read_text(L, "name", a);
+			list[count].reason = view_read_text(L, "reason", a);
+			list[count].summary = view_read_text(L, "summary", a);
 			count++;
 			lua_pop(L, 1);
 		}
@@ -99,10 +100,11 @@ struct view_outcome view_read_outcome(lua_State *L, int reason_at, struct arena 
 	reason_at = lua_absindex(L, reason_at);
 	luaL_checkstack(L, LUA_MINSTACK, NULL);
 	if (lua_getfield(L, LUA_REGISTRYINDEX, OUTCOME_KEY) == LUA_TTABLE) {
-		out.state = read_text(L, "state", a);
+		out.state = view_read_text(L, "state", a);
 		out.summary = read_summary(L, reason_at, a);
 		read_obstacles(L, a, &out);
 		out.planned_by = read_planners(L, a);
+		out.queue = view_read_queue(L, a);
 	}
 	lua_pop(L, 1);
 	return out;
@@ -126,6 +128,7 @@ struct view_outcome view_copy_outcome(const struct view_outcome *outcome, struct
 		.obstacles = list,
 		.obstacle_count = outcome->obstacle_count,
 		.planned_by = { names, outcome->planned_by.count },
+		.queue = move_queue_copy(outcome->queue, a),
 	};
 }
 
@@ -147,6 +150,8 @@ void view_set_outcome_fields(lua_State *L, const struct view_outcome *outcome)
 		lua_set_str(L, "summary", outcome->summary);
 	if (outcome->planned_by.count > 0)
 		set_planners(L, outcome->planned_by);
+	if (outcome->queue)
+		view_set_queue(L, outcome->queue);
 	if (outcome->obstacle_count == 0)
 		return;
 	lua_createtable(L, (int)outcome->obstacle_count, 0);

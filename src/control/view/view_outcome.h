@@ -9,6 +9,7 @@
 #include "base/arena.h"
 #include "codec/field.h"
 #include "control/sandbox/sandbox.h"
+#include "model/move_queue.h"
 
 /* Why a goal is not met. */
 struct view_goal_obstacle {
@@ -25,13 +26,17 @@ struct view_outcome {
 	struct str summary; /* the policy's reason in words for people; empty if those are the same */
 	const struct view_goal_obstacle *obstacles;
 	size_t obstacle_count;
-	struct str_list planned_by; /* the goals that have planned changes */
+	struct str_list planned_by;     /* the goals that have planned changes */
+	const struct move_queue *queue; /* NULL if none was reported */
 };
+
+/* Reads a text field of the table on top of the stack, as bounded and valid UTF-8. Any other value reads as empty. */
+LUA_JUMPS struct str view_read_text(lua_State *L, const char *name, struct arena *a);
 
 /* Reads what the run has reported last. `reason_at` is the stack index of the policy's own reason. */
 LUA_JUMPS struct view_outcome view_read_outcome(lua_State *L, int reason_at, struct arena *a);
 struct view_outcome view_copy_outcome(const struct view_outcome *outcome, struct arena *a);
-/* Sets `state`, `summary`, `obstacles` and `planned_by` of the table on top of the stack, as far as there are any. */
+/* Sets `state`, `summary`, `obstacles`, `planned_by` and `queue` of the table on top, as far as there are any. */
 LUA_JUMPS void view_set_outcome_fields(lua_State *L, const struct view_outcome *outcome);
 
 #endif /* CONTROL_VIEW_VIEW_OUTCOME_H */

@@ -68,6 +68,29 @@ void view_put_json(struct view_out *out, const char *name, struct str json)
 	}
 }
 
+static bool is_for_spec(const struct view_out *out, const struct view_subject *s)
+{
+	return out->L && !s->v->sb;
+}
+
+void view_put_unlisted_text(struct view_out *out, const struct view_subject *s, const char *name, struct str value)
+{
+	if (is_for_spec(out, s))
+		lua_set_unlisted_str(out->L, name, value);
+	else
+		view_put_optional_text(out, name, value);
+}
+
+void view_put_unlisted_number(struct view_out *out, const struct view_subject *s, const char *name, double value)
+{
+	if (!is_for_spec(out, s)) {
+		view_put_number(out, name, value);
+		return;
+	}
+	lua_pushnumber(out->L, value);
+	lua_set_unlisted(out->L, name);
+}
+
 void view_begin_record(struct view_out *out, const char *name, int size)
 {
 	if (out->L) {

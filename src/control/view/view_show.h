@@ -40,6 +40,12 @@ LUA_JUMPS void view_put_number(struct view_out *out, const char *name, double va
 LUA_JUMPS void view_put_text(struct view_out *out, const char *name, struct str value);
 LUA_JUMPS void view_put_optional_text(struct view_out *out, const char *name, struct str value); /* empty is nil */
 LUA_JUMPS void view_put_json(struct view_out *out, const char *name, struct str json);
+/* Released specs compare whole assignments, so `pairs` does not list these fields to a spec. A policy and a copy get
+ * them like any other. An empty text is nil. */
+LUA_JUMPS void view_put_unlisted_text(struct view_out *out, const struct view_subject *s, const char *name,
+                                      struct str value);
+LUA_JUMPS void view_put_unlisted_number(struct view_out *out, const struct view_subject *s, const char *name,
+                                        double value);
 /* The fields between these two calls go into a nested record of about `size` fields. */
 LUA_JUMPS void view_begin_record(struct view_out *out, const char *name, int size);
 LUA_JUMPS void view_end_record(struct view_out *out, const char *name);
@@ -69,7 +75,8 @@ VIEW_REPLICA_FIELDS(VIEW_DECLARE_SHOW)
 
 /* ---- What a test cluster's description has stated ---- */
 
-#define VIEW_STATED_MAX 4096 /* bytes of a value, with its terminator */
+#define VIEW_STATED_MAX 4096  /* bytes of a value, with its terminator */
+#define VIEW_COPIED_SCALE 1e9 /* A replica's `copied` is stated as an integer in this unit. */
 
 /* `subject` is the key of a member's, a topic's or a partition's reports, of any kind. */
 struct fsm_report_key view_stated_key(struct fsm_report_key subject, const char *name);

@@ -4,6 +4,7 @@
 #include "control/view/view_replicas.h"
 #include "control/view/view_returns.h"
 #include "control/view/view_show.h"
+#include "fsm/partitions/move_causes.h"
 
 VIEW_SHOW(schema_version)
 {
@@ -69,6 +70,20 @@ VIEW_SHOW(move_id)
 {
 	if (s->partition->owner.target.len > 0)
 		view_put_integer(out, name, (int64_t)s->partition->owner.move_id);
+}
+
+static LUA_JUMPS void put_cause(struct view_out *out, const char *name, const struct view_subject *s, struct str target)
+{
+	enum move_cause cause;
+	view_note_read(out,
+	               fsm_get_move_cause(s->v->txn, s->partition->topic, s->partition->partition, target, &cause));
+	view_put_unlisted_text(out, s, name, move_cause_name(cause));
+}
+
+VIEW_SHOW(move_cause)
+{
+	if (s->partition->owner.target.len > 0)
+		put_cause(out, name, s, s->partition->owner.target);
 }
 
 VIEW_SHOW(pinned)
@@ -171,6 +186,12 @@ VIEW_SHOW(coming)
 VIEW_SHOW(replaces)
 {
 	view_put_optional_text(out, name, s->replica->replaces);
+}
+
+VIEW_SHOW(replica_cause)
+{
+	if (fsm_replica_is_moving(s->replica))
+		put_cause(out, name, s, s->replica->id);
 }
 
 VIEW_SHOW(leo)

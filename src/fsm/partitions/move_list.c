@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "fsm/changes/changes.h"
+#include "fsm/partitions/move_causes.h"
 #include "fsm/partitions/partitions_internal.h"
 #include "fsm/partitions/place_merge.h"
 
@@ -16,6 +17,13 @@ static int read_topic_id(const struct fsm_topic *t, struct arena *arena, struct 
 	struct topic record = { .id = fsm_topic_id(t->record) }; /* quick, but empty if the id has escapes */
 	const int rc = record.id.len ? 0 : record_read_json(&topic_type, t->record, arena, &record, NULL, NULL);
 	*out = rc == 0 && record.id.len ? arena_str(arena, record.id) : STR_LIT("");
+	return rc;
+}
+
+static int append_move(struct store_txn *txn, struct fsm_move *m, struct buf *out)
+{
+	const int rc = fsm_get_move_cause(txn, m->topic, m->partition, m->target, &m->cause);
+	buf_put(out, m, sizeof(*m));
 	return rc;
 }
 
@@ -39,8 +47,8 @@ static int append_moves(struct store_txn *txn, const struct fsm_place *at, struc
 	rc = read_topic_id(&t, arena, &m.topic_id);
 	if (rc == 0 && t.replicated)
 		rc = fsm_get_replicas(txn, t.name, at->partition, &set);
-	if (m.target.len)
-		buf_put(out, &m, sizeof(m));
+	if (rc == 0 && m.target.len)
+		rc = append_move(txn, &m, out);
 	for (const struct fsm_replica *r = set.items; rc == 0 && r < set.items + set.count; r++) {
 		if (!fsm_replica_is_moving(r))
 			continue;
@@ -48,7 +56,7 @@ static int append_moves(struct store_txn *txn, const struct fsm_place *at, struc
 		m.from = r->replaces.len ? arena_str(arena, r->replaces) : m.source;
 		m.target = arena_str(arena, r->id);
 		m.caught_up = r->in_sync;
-		buf_put(out, &m, sizeof(m));
+		rc = append_move(txn, &m, out);
 	}
 	return rc;
 }

@@ -28,6 +28,7 @@ struct fsm_move {
 	struct str source;  /* the owner, from which the data is copied; empty without a leader */
 	struct str target;  /* the member that receives it */
 	raft_index move_id; /* 0 for a replica */
+	enum move_cause cause;
 	bool pinned;
 	bool caught_up; /* Only the leadership has yet to leave `from`. */
 };

@@ -11,7 +11,7 @@ fsm_command_fn fsm_partition_assign, fsm_partition_place, fsm_partition_prune, f
 fsm_command_fn fsm_in_sync_change, fsm_replicas_change, fsm_move_target, fsm_move_complete, fsm_move_abort;
 fsm_command_fn fsm_move_set_if, fsm_move_complete_if, fsm_move_abort_if, fsm_partition_pin, fsm_early_handover;
 fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_leader_confirm, fsm_replica_resign, fsm_replicas_evict;
-fsm_command_fn fsm_move_cancel;
+fsm_command_fn fsm_move_cancel, fsm_move_cause;
 
 /* ---- rows.c: one row of `assignments` with everything derived from it ---- */
 
@@ -57,6 +57,7 @@ MUST_CHECK int redundancy_backfill(struct apply *a, struct str key);
 #define PENDING_HANDOVER STR_LIT("handover")
 #define PENDING_MINIMUM STR_LIT("min_in_sync")
 #define PENDING_DRAIN STR_LIT("drain")
+#define PENDING_CAUSE STR_LIT("cause")
 MUST_CHECK int handover_backfill(struct apply *a, struct str key);
 MUST_CHECK int slots_backfill(struct apply *a, struct str key);
 /* Iterates over an index that is keyed by key_place. */
@@ -69,6 +70,13 @@ MUST_CHECK int place_prefix_open(struct fsm_place_iter *it, struct store_txn *tx
 struct str copies_rank(size_t count);
 /* That of a row as it ought to be; "" = none. */
 MUST_CHECK int copies_rank_of(struct apply *reader, const struct place *row, struct str *rank);
+
+/* ---- move_causes.c ---- */
+
+/* Forgets the causes of the moves that this change ends. */
+MUST_CHECK int move_causes_update_place(struct apply *a, const struct place *before, const struct place *now);
+/* Is the stored row well-formed, and is each of its moves in flight? */
+bool move_causes_match_place(struct str row, const struct place *p);
 
 /* ---- slots.c ---- */
 

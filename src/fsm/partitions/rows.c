@@ -343,6 +343,8 @@ static int store_place(struct apply *a, const struct place *before, const struct
 	if (rc == 0)
 		rc = update_move(a, before, now);
 	if (rc == 0)
+		rc = move_causes_update_place(a, before, now);
+	if (rc == 0)
 		rc = update_leaderless(a, before, now);
 	if (rc == 0)
 		rc = copies_update(a, before, now);

@@ -180,6 +180,7 @@ static enum svc_verdict add_target(struct svc_task *t, struct store_txn *txn, st
 		RETURN_UNLESS_OK(add_replacement(t, txn, a, rc));
 	else
 		RETURN_UNLESS_OK(svc_write_add(t, txn, CMD_MOVE_SET_IF, &cmd, a, rc));
+	svc_write_add_operator_cause(t, m->topic, m->partition, b->target);
 	RETURN_UNLESS_OK(svc_check_old_log(t, txn, b->target, a));
 	return svc_policy_check_allowed(t, txn, t->rq.topic, t->rq.partition, b->target, a, rc);
 }

@@ -376,6 +376,7 @@ static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn
 	RETURN_UNLESS_OK(svc_write_add(t, txn, CMD_REPLICAS_CHANGE, &cmd, a, rc));
 	if (cmd.add.len == 0)
 		return warn_of_removal(t, txn, cmd.remove, rc);
+	svc_write_add_operator_cause(t, cmd.topic, cmd.partition, cmd.add);
 	RETURN_UNLESS_OK(svc_check_old_log(t, txn, cmd.add, a));
 	const int refusal = fsm_members_replica_receiver(w->members, cmd.add);
 

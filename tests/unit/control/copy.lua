@@ -93,13 +93,22 @@ local function walk(c)
 	return all
 end
 
+-- A spec can read some fields that `pairs` does not list.
+local function all_pairs(record)
+	local fields = {}
+	for _, source in ipairs { record, (getmetatable(record) or {}).__index } do
+		for key, value in pairs(source) do fields[key] = value end
+	end
+	return pairs(fields)
+end
+
 local function compare(original, copy, path, differences)
 	if type(original) ~= "table" or type(copy) ~= "table" then
 		if original ~= copy then table.insert(differences, ("%s: %s, but %s in the copy"):format(path, original, copy)) end
 		return
 	end
-	for key, value in pairs(original) do compare(value, copy[key], path .. "." .. key, differences) end
-	for key, value in pairs(copy) do
+	for key, value in all_pairs(original) do compare(value, copy[key], path .. "." .. key, differences) end
+	for key, value in all_pairs(copy) do
 		if original[key] == nil then compare(nil, value, path .. "." .. key, differences) end
 	end
 end
@@ -108,7 +117,7 @@ local seen, differences = {}, {}
 
 local function note_names(record, records)
 	for _, item in ipairs(records or {}) do
-		for name in pairs(item) do seen[record .. " " .. name] = true end
+		for name in all_pairs(item) do seen[record .. " " .. name] = true end
 	end
 end
 
@@ -266,6 +275,15 @@ local function check_described()
 				replicas = { "a", { id = "b", in_sync = false, best = true, leo = 5, last_epoch = 3 },
 					{ id = "c", eligible = true } } },
 			{ topic = "s", partition = 0, leader = "a", target_id = "b", pinned = true, progress = { total_bytes = 9 } },
+		},
+	})
+	check("moves with causes", veena.cluster {
+		members = { "a", "b" },
+		topics = { { name = "r", partitions = 1, replicas = 2 }, { name = "s", partitions = 1 } },
+		assignments = {
+			{ topic = "r", partition = 0, leader = "a",
+				replicas = { { id = "a", leo = 8 }, { id = "b", coming = true, cause = "repair", leo = 2 } } },
+			{ topic = "s", partition = 0, leader = "a", target_id = "b", move_cause = "drain" },
 		},
 	})
 end

@@ -192,6 +192,7 @@ static const struct {
 	{ 161, "topic options", "topic expect_id? options" },
 	{ 162, "provisional resume", "topic expect_id? partition replicas? in_sync?" },
 	{ 163, "migrate to format 7", "rows" },
+	{ 164, "move cause", "topic partition target cause" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -308,7 +308,7 @@ function advice.of_policies(policies)
     for _, warning in ipairs(warning_records.read(policies[kind] and veena.inspect(policies[kind]))) do
       local key = warning.message
       if warning.code == "hook_failed" then -- It names another partition in each pass, and one example is enough.
-        key = ("%s\n%s"):format(warning.goal, warning.hook)
+        key = ("%s\n%s"):format(warning.goal or warning.rule, warning.hook)
       end
       if not seen[key] then
         seen[key] = true

@@ -4,6 +4,7 @@
 -- to be different is changed in a copy.
 
 local advice = require "veena.spec.advice"
+local controller = require "veena.spec.controller"
 local idle_servers = require "veena.spec.idle_servers"
 local liveness_rules = require "veena.spec.rules"
 local overrides = require "veena.spec.overrides"
@@ -264,6 +265,9 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
       out.needs_format_5 = out.needs_format_5 or veena.fields(policy).use_review and advice.mentions(text, "review")
         or (info.overrides or ""):find('"set_aside_slow"', 1, true) ~= nil
       out.needs_format_6 = out.needs_format_6 or liveness_rules.needs_format_6(policy, text)
+    end
+    if kind == "rebalance" then
+      out.repair_params = controller.repair_params(policy)
     end
     add_all(out.warnings, advice.warnings(policy))
     if has_layout and text.active then

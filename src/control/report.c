@@ -56,6 +56,7 @@ static size_t list_faults(void *arg, struct svc_policy_fault out[SVC_POLICY_FAUL
 			.at_ms = all[i].at_ms,
 			.count = all[i].count,
 			.benched = all[i].disabled,
+			.keeps_repairs = all[i].keeps_repairs,
 		};
 		(void)utf8_copy_clean(out[i].message, sizeof(out[i].message), str_of(all[i].fault.message));
 		snprintf(out[i].traceback, sizeof(out[i].traceback), "%s", all[i].fault.traceback);

@@ -106,6 +106,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_FLEET_SETTINGS] = fsm_fleet_settings_set,
 	[CMD_POLICY_PUSH_4] = fsm_policy_push_4,
 	[CMD_POLICY_PUSH_5] = fsm_policy_push_4,
+	[CMD_POLICY_PUSH_7] = fsm_policy_push_4,
 	[CMD_POLICY_RETURN_4] = fsm_policy_return_4,
 	[CMD_CAUSE] = fsm_cause,
 	[CMD_SERVER_CHANGE] = fsm_cause,

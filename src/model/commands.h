@@ -161,7 +161,8 @@
 	X(TOPIC_OPTIONS, 161, "topic options", cmd_topic_options, cmd_topic_options_type)                              \
 	X(RECOVERY_PROVISIONAL, 162, "provisional resume", cmd_recovery_resume, cmd_recovery_provisional_type)         \
 	X(MIGRATE_7, 163, "migrate to format 7", cmd_migrate, cmd_migrate_type)                                        \
-	X(MOVE_CAUSE, 164, "move cause", cmd_move_cause, cmd_move_cause_type)
+	X(MOVE_CAUSE, 164, "move cause", cmd_move_cause, cmd_move_cause_type)                                          \
+	X(POLICY_PUSH_7, 165, "policy push with rebalance rules", cmd_policy_push, cmd_policy_push_7_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -170,7 +171,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 164 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 165 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -585,7 +586,8 @@ struct cmd_policy_push {
 	struct str author, note;
 	struct str_map params; /* JSON overrides by kind; only in POLICY_PUSH_2, which also gates policy API 2 */
 	struct str_map settings, replaced_settings; /* as in struct policy_version; from POLICY_PUSH_4 on */
-	struct str_map engines;                     /* by kind; only in POLICY_PUSH_5 */
+	struct str_map engines;                     /* by kind; from POLICY_PUSH_5 on */
+	struct str repair_params;                   /* as in struct policy_version; only in POLICY_PUSH_7 */
 };
 
 /* 87: a new version of a kind that is an older one, or the end of what was pushed */
@@ -629,7 +631,7 @@ extern const struct record_type cmd_policy_push_type, cmd_policy_push_2_type, cm
     cmd_control_pause_type;
 extern const struct record_type cmd_partition_pin_type, cmd_setting_type;
 extern const struct record_type cmd_fleet_settings_type, cmd_policy_push_4_type, cmd_policy_push_5_type,
-    cmd_policy_return_4_type, cmd_cause_type;
+    cmd_policy_push_7_type, cmd_policy_return_4_type, cmd_cause_type;
 extern const struct record_type cmd_topic_labels_type, cmd_topic_options_type, cmd_member_cordon_type;
 extern const struct record_type cmd_topic_replicas_type, cmd_replicas_place_type, cmd_leader_change_type;
 extern const struct record_type cmd_in_sync_change_type, cmd_replicas_change_type;

@@ -57,6 +57,7 @@ static const struct field policy_version_fields[] = {
 	FIELD(STR_MAP, policy_version, settings, "settings", OMIT),
 	FIELD(STR_MAP, policy_version, replaced_settings, "replaced_settings", OMIT),
 	FIELD(STR, policy_version, engine, "engine", OMIT),
+	FIELD(STR, policy_version, repair_params, "repair_params", OMIT),
 };
 const struct record_type policy_version_type = RECORD_TYPE("policy version", policy_version, policy_version_fields);
 

@@ -71,6 +71,9 @@ struct policy_version {
 	/* The fleet settings that this version stored, and the values that a rollback restores. */
 	struct str_map settings, replaced_settings;
 	struct str engine; /* the one that the push chose; empty before format 5 */
+	/* Of a rebalance policy with rules: its effective parameters as a JSON object, with which the core plans the
+	 * repairs if it no longer loads. Otherwise empty. */
+	struct str repair_params;
 };
 
 /* An operator's brake on a kind. */

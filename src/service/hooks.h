@@ -180,7 +180,8 @@ struct svc_policy_fault {
 	int line;                  /* 0 = unknown */
 	uint64_t since_ms, at_ms;  /* Unix: its first fault, the latest */
 	uint64_t count;
-	bool benched; /* disabled until its next retry */
+	bool benched;       /* disabled until its next retry */
+	bool keeps_repairs; /* It has rules, so the built-in policy plans the repairs while it fails. */
 	char traceback[1024], logs[2048];
 };
 #define SVC_POLICY_FAULTS_MAX 32

@@ -268,17 +268,31 @@ static LUA_JUMPS int run_plan(lua_State *L)
 	return 0;
 }
 
-int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view, struct arena *a,
-              struct plan_result *out, struct sandbox_fault *fault)
+typedef int policy_runner(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
+
+static int call_plan(policy_runner *runner, struct policy_set *ps, const struct sandbox_budget *budget,
+                     struct cluster_view *view, struct arena *a, struct plan_result *out, struct sandbox_fault *fault)
 {
 	struct plan_run run = { .view = view, .arena = a, .out = out };
 	const struct policy_call call = { POLICY_REBALANCE, budget, run_plan, run.view, .arg = &run };
-	const int rc = policy_run(ps, &call, fault);
+	const int rc = runner(ps, &call, fault);
 	if (rc != 0) {
 		*out = (struct plan_result){ 0 };
 		return rc;
 	}
 	return plan_validate(view, a, out);
+}
+
+int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view, struct arena *a,
+              struct plan_result *out, struct sandbox_fault *fault)
+{
+	return call_plan(policy_run, ps, budget, view, a, out, fault);
+}
+
+int plan_call_repairs(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+                      struct arena *a, struct plan_result *out, struct sandbox_fault *fault)
+{
+	return call_plan(policy_run_repairs, ps, budget, view, a, out, fault);
 }
 
 void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,

@@ -57,6 +57,9 @@ void plan_add_intent(struct entry_builder *b, const struct plan_intent *in, int6
 /* Asks and judges. ERR_INVALID when no policy in force answered, else ERR_* of the store. `view` has no sandbox yet. */
 MUST_CHECK int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                          struct arena *a, struct plan_result *out, struct sandbox_fault *fault);
+/* The same after that has failed: plans only the repairs, if the policy has rules. See policy_run_repairs. */
+MUST_CHECK int plan_call_repairs(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+                                 struct arena *a, struct plan_result *out, struct sandbox_fault *fault);
 /* Refuses moves that `allowed` of the placement policy forbids. A fault there refuses them too. */
 void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                         struct arena *a, struct plan_result *plan);

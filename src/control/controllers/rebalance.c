@@ -83,7 +83,12 @@ static void run_plan(struct passes *p, struct view_scope *scope)
 	const uint64_t began_ns = clock_mono_ns();
 	struct buf obstacles = { 0 };
 	lv->view.obstacles = &obstacles;
-	const int rc = plan_call(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan, &fault);
+	int rc = plan_call(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan, &fault);
+	const bool has_failed = rc == ERR_INVALID;
+	if (has_failed) {
+		buf_clear(&obstacles);
+		rc = plan_call_repairs(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan, &fault);
+	}
 	lv->view.obstacles = NULL;
 	if (rc == 0) {
 		plan_check_allowed(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan);
@@ -96,7 +101,7 @@ static void run_plan(struct passes *p, struct view_scope *scope)
 		return;
 	}
 	if (scope) {
-		scope->is_settled = scope->moves == 0 && !has_valid_intent(&plan);
+		scope->is_settled = !has_failed && scope->moves == 0 && !has_valid_intent(&plan);
 		const size_t wanted = plan.count;
 		pacing_trim_plan(&lv->view, &lv->arena, &plan);
 		p->deferred_moves += wanted - plan.count;

@@ -6,8 +6,9 @@
 
 struct attempt {
 	struct policy_text text;
-	struct str inherited; /* for a fallback, the operator's parameters of the active policy */
-	bool *lacks_allowed;  /* set when it has loaded; may be NULL */
+	struct str inherited;     /* for a fallback, the operator's parameters of the active policy */
+	struct str repair_params; /* these replace them in policy_run_repairs */
+	bool *lacks_allowed;      /* set when it has loaded; may be NULL */
 	const struct policy_call *call;
 	bool loading; /* a fault now is one of loading */
 	bool is_shipped;
@@ -34,7 +35,9 @@ bool policy_push_optional(lua_State *L, const char *function)
 	struct attempt *at = current_attempt(L);
 	at->loading = true;
 	policy_push_table(L, &at->text);
-	if (at->inherited.len > 0)
+	if (at->repair_params.len > 0)
+		view_use_repair_params(L, at->repair_params);
+	else if (at->inherited.len > 0)
 		cluster_view_inherit_params(L, at->inherited);
 	if (at->call->view && at->call->kind == POLICY_PLACEMENT)
 		cluster_view_inject_fleet(L, at->call->view);
@@ -116,9 +119,11 @@ static void attach(struct policy_set *ps, struct sandbox *sb, struct cluster_vie
 	struct buf *warnings = ps->trial ? &ps->trial->warnings : NULL;
 	sandbox_use_cache(sb, ps->codes);
 	ps->hook_fault.kind = SANDBOX_OK;
+	ps->rule_fault.kind = SANDBOX_OK;
 	if (view) {
 		view->in_layout = false;
 		view->hook_fault = &ps->hook_fault;
+		view->rule_fault = &ps->rule_fault;
 		cluster_view_attach(view, sb, warnings);
 	} else if (warnings)
 		sandbox_set_context(sb, &(struct sandbox_context){ (double)clock_wall_ms() / 1000, 0, NULL, warnings });
@@ -184,13 +189,16 @@ int policy_try_version(struct policy_set *ps, struct policy_held *v, const struc
                        struct sandbox_fault *fault)
 {
 	const struct policy_held *active = &ps->versions[call->kind][policy_active_source(ps, call->kind)];
+	const bool is_fallback = v != active && v != &ps->versions[call->kind][POLICY_FILE];
 	struct attempt at = { .text = policy_text_of(v),
-		              .inherited = v == active ? STR_LIT("") : active->params,
+		              .inherited = is_fallback ? active->params : STR_LIT(""),
 		              .lacks_allowed = &v->lacks_allowed,
 		              .call = call,
 		              .is_shipped = v == &ps->versions[call->kind][POLICY_SHIPPED] };
 	struct sandbox *sb = policy_choose_sandbox(ps, call->kind, v);
 	int rc = 0;
+	if (call->view && call->view->repairs_only)
+		at.repair_params = (struct str){ (const char *)active->repair_params.data, active->repair_params.len };
 	if (!resume_set_up(ps, v, call)) {
 		const struct sandbox_modules modules = policy_modules_of(&at.text);
 		sandbox_renew(sb, call->budget, &modules);
@@ -232,6 +240,10 @@ int policy_run_trial(struct policy_set *ps, const struct policy_call *call, stru
 	} else if (call->view && ps->hook_fault.kind != SANDBOX_OK && !call->view->layout.tolerates_errors) {
 		ps->trial->fault = *fault = ps->hook_fault;
 		ps->trial->layout_failed = true;
+		return ERR_INVALID;
+	} else if (ps->rule_fault.kind != SANDBOX_OK && !ps->trial->tolerates_errors) {
+		ps->trial->fault = *fault = ps->rule_fault;
+		ps->trial->layout_failed = false;
 		return ERR_INVALID;
 	}
 	return rc;

@@ -92,6 +92,7 @@ static bool note_fault(enum policy_kind k, enum policy_source s, const struct po
 		r->since_ms = r->at_ms;
 	r->count++;
 	r->disabled = v->disabled_until_ms != 0;
+	r->keeps_repairs = v->repair_params.len > 0;
 	pthread_mutex_unlock(&faults.lock);
 	return is_new;
 }
@@ -147,6 +148,7 @@ void policy_set_free(struct policy_set *ps)
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
 		for (int s = 0; s < POLICY_SOURCE_COUNT; s++) {
 			buf_fini(&ps->versions[k][s].text);
+			buf_fini(&ps->versions[k][s].repair_params);
 			arena_fini(&ps->versions[k][s].arena);
 		}
 		sandbox_free(ps->preloaded[k]);
@@ -271,20 +273,49 @@ static void take_fault(struct policy_set *ps, enum policy_kind k, enum policy_so
 		          fault->line, v->disabled_until_ms ? "yes" : "no", fault->message);
 }
 
-static LUA_JUMPS int run_nothing(lua_State *L)
+static LUA_JUMPS int run_load(lua_State *L)
 {
+	struct buf *repair_params = lua_touserdata(L, 1);
 	(void)policy_push_optional(L, "");
+	if (repair_params)
+		view_write_repair_params(L, repair_params);
 	return 0;
+}
+
+/* A file that has not loaded since the server started cannot be inspected, so its source decides. */
+static bool appears_to_have_rules(const struct policy_held *v)
+{
+	const struct policy_text t = policy_text_of(v);
+	return policy_names_module(&t, "shipped.rebalance") &&
+	       (policy_mentions(&t, "may_start") || policy_mentions(&t, "urgency"));
+}
+
+/* A file that stops loading keeps the parameters for repairs with which it last loaded. */
+static int load_file(struct policy_set *ps, enum policy_kind k, struct sandbox_fault *fault)
+{
+	struct policy_held *v = &ps->versions[k][POLICY_FILE];
+	struct buf found = { 0 };
+	const struct policy_call call = { k, &sandbox_budget_request, run_load,
+		                          .arg = k == POLICY_REBALANCE ? &found : NULL };
+	const int rc = policy_try_version(ps, v, &call, fault);
+	if (rc == 0) {
+		buf_fini(&v->repair_params);
+		v->repair_params = found;
+		return 0;
+	}
+	buf_fini(&found);
+	if (k == POLICY_REBALANCE && v->repair_params.len == 0 && appears_to_have_rules(v))
+		buf_printf(&v->repair_params, "{}");
+	return rc;
 }
 
 void policy_try_file(struct policy_set *ps, enum policy_kind k)
 {
-	const struct policy_call call = { .kind = k, .budget = &sandbox_budget_request, .run = run_nothing };
 	struct policy_held *v = &ps->versions[k][POLICY_FILE];
 	const uint64_t began_ns = clock_mono_ns();
 	struct sandbox_fault fault;
 	v->is_new = false;
-	if (!v->present || policy_try_version(ps, v, &call, &fault) == 0)
+	if (!v->present || load_file(ps, k, &fault) == 0)
 		return;
 	prom_observe(&ps->stats[k].runs, clock_mono_ns() - began_ns); /* a fault is one of a run */
 	take_fault(ps, k, POLICY_FILE, &fault);
@@ -447,6 +478,8 @@ int policy_run(struct policy_set *ps, const struct policy_call *call, struct san
 		prom_observe(&ps->stats[call->kind].runs, clock_mono_ns() - began_ns);
 		if (rc == 0) {
 			clear_strikes(ps, call->kind, (enum policy_source)s);
+			if (ps->rule_fault.kind != SANDBOX_OK)
+				take_fault(ps, call->kind, (enum policy_source)s, &ps->rule_fault);
 			ps->answered[call->kind] = (struct policy_origin){ (enum policy_source)s, v->number };
 			return 0;
 		}
@@ -460,6 +493,18 @@ int policy_run(struct policy_set *ps, const struct policy_call *call, struct san
 	if (call->view && call->view->log)
 		buf_clear(call->view->log); /* the fault has the lines, and no decision follows */
 	return ERR_INVALID;
+}
+
+int policy_run_repairs(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault)
+{
+	if (ps->versions[POLICY_REBALANCE][policy_active_source(ps, POLICY_REBALANCE)].repair_params.len == 0)
+		return ERR_INVALID;
+	struct policy_call repairs = *call;
+	repairs.only_shipped = true;
+	call->view->repairs_only = true;
+	const int rc = policy_run(ps, &repairs, fault);
+	call->view->repairs_only = false;
+	return rc;
 }
 
 int policy_run_allowed(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault)

@@ -9,6 +9,9 @@
  * that could break a hard goal. Only an election goes ahead, with the built-in layout. An error in a goal's hook
  * costs only one choice: the call succeeds, and the error is recorded as a fault of the layout.
  *
+ * An error in a rule of the rebalance is survived in the same way, and is a fault of the rebalance policy. If a policy
+ * with such rules fails as a whole, the built-in one plans its repairs and nothing else; see policy_run_repairs.
+ *
  * `require "lib.NAME"` finds the modules that were pushed with the version, for a file those in --policy-dir/lib, else
  * the shipped ones. Thread: a struct policy_set belongs to one lane; what is said to be for any thread is copied under
  * a lock.
@@ -114,6 +117,11 @@ void policy_end_batch(struct policy_set *ps);
  * is disabled. Returns 0 without a run if the policy is known to have no `allowed`. */
 MUST_CHECK int policy_run_allowed(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
 
+/* For a call of the rebalance that has just failed. If the active policy has rules, this makes the call again with the
+ * built-in policy, that policy's parameters and `repairs_only` in the view. ERR_INVALID if it has none, or on a fault.
+ */
+MUST_CHECK int policy_run_repairs(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
+
 /* A trial set runs one text for every kind, without fallbacks, and keeps its faults out of the node's status. */
 struct policy_trial {
 	struct policy_text text;
@@ -122,6 +130,7 @@ struct policy_trial {
 	size_t bytes;               /* its peak */
 	struct sandbox_fault fault; /* the last one; the owner resets it */
 	bool layout_failed;         /* That fault is the layout's. */
+	bool tolerates_errors;      /* An error in a rule of the rebalance is only a warning. */
 	struct sandbox *sandbox;    /* holds the two results of the last `run` function, until sandbox_reset */
 };
 struct policy_set *policy_set_new_trial(struct policy_trial *trial); /* borrows it */
@@ -183,6 +192,7 @@ struct policy_fault_record {
 	uint64_t at_ms;    /* of the latest */
 	uint64_t count;    /* of this version */
 	bool disabled;
+	bool keeps_repairs; /* While it fails or is disabled, policy_run_repairs stands in. */
 };
 #define POLICY_FAULTS_MAX ((int)POLICY_KIND_COUNT * (int)POLICY_SOURCE_COUNT)
 /* Faults of the versions now in force, at most one a source. Returns how many. Any thread. */

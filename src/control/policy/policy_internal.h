@@ -17,15 +17,16 @@ struct policy_held {
 	unsigned strikes; /* consecutive budget and load faults */
 	uint64_t disabled_until_ms;
 	struct policy_suspensions suspensions;
-	bool lacks_allowed; /* it was loaded, and has no such function */
-	struct str params;  /* in `arena` */
-	bool is_new;        /* of a file: nobody has seen whether it loads */
-	uint64_t number;    /* of a pushed one */
-	uint64_t mark;      /* tells its text from others: by it faults are kept */
-	struct buf text;    /* owned copy */
-	char chunk[64];     /* "placement.lua" */
-	struct arena arena; /* of a pushed one: its modules */
-	struct str_map lib; /* in it */
+	bool lacks_allowed;       /* it was loaded, and has no such function */
+	struct str params;        /* in `arena` */
+	struct buf repair_params; /* of a rebalance policy with rules; see view_write_repair_params */
+	bool is_new;              /* of a file: nobody has seen whether it loads */
+	uint64_t number;          /* of a pushed one */
+	uint64_t mark;            /* tells its text from others: by it faults are kept */
+	struct buf text;          /* owned copy */
+	char chunk[64];           /* "placement.lua" */
+	struct arena arena;       /* of a pushed one: its modules */
+	struct str_map lib;       /* in it */
 	enum policy_engine engine;
 	struct timespec mtime; /* of the file this was read from */
 	off_t size;
@@ -55,6 +56,7 @@ struct policy_set {
 	bool shares_defaults;            /* see policy_shares_params */
 	uint64_t defaults_mark;          /* of the version that they were read from */
 	struct sandbox_fault hook_fault; /* of the last run; see struct cluster_view */
+	struct sandbox_fault rule_fault; /* the same */
 	struct policy_origin answered[POLICY_KIND_COUNT];
 	struct {
 		bool is_open;

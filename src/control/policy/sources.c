@@ -143,6 +143,7 @@ static void drop_file(struct policy_held *v, enum policy_kind k)
 	if (v->present || v->size != -1)
 		publish_file(k, &(struct policy_held){ 0 });
 	v->present = v->unreadable = false;
+	buf_clear(&v->repair_params);
 	v->size = -1;
 	v->mark = 0;
 	policy_forget_fault(k, POLICY_FILE, v->mark);
@@ -248,6 +249,7 @@ static void drop_pushed(struct policy_held *v, enum policy_kind k, enum policy_s
 	v->present = false;
 	v->number = v->mark = next;
 	v->lib = (struct str_map){ 0 };
+	buf_clear(&v->repair_params);
 	policy_forget_fault(k, s, next);
 }
 
@@ -266,6 +268,8 @@ static void take_pushed(struct policy_held *v, enum policy_kind k, enum policy_s
 			                    arena_str(&v->arena, p->lib.items[i].value) };
 	v->lib = (struct str_map){ lib, p->lib.count };
 	v->params = arena_str(&v->arena, p->params);
+	if (p->repair_params.len > 0)
+		buf_put(&v->repair_params, p->repair_params.p, p->repair_params.len);
 	v->engine = policy_engine_find(p->engine);
 	v->present = true;
 	if (s == POLICY_PUSHED)

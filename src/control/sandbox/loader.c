@@ -350,6 +350,14 @@ void sandbox_push_module(lua_State *L, const char *name)
 	lua_call(L, 1, 1);
 }
 
+bool sandbox_has_module(lua_State *L, const char *name)
+{
+	push_scope(L);
+	const bool is_loaded = lua_getfield(L, -1, name) != LUA_TNIL;
+	lua_pop(L, 2);
+	return is_loaded;
+}
+
 void sandbox_preload(lua_State *L, const char *name)
 {
 	sandbox_push_module(L, name);

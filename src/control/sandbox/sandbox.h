@@ -135,6 +135,7 @@ MUST_CHECK int sandbox_host_call(struct sandbox *sb, lua_CFunction fn, void *arg
 LUA_JUMPS void sandbox_push_chunk(lua_State *L, const char *chunk_name, struct str source);
 /* For host functions: requires the module as the policy would, and leaves it on the stack. */
 LUA_JUMPS void sandbox_push_module(lua_State *L, const char *name);
+LUA_JUMPS bool sandbox_has_module(lua_State *L, const char *name); /* Has the running policy loaded it? */
 /* Raises if one of the `count` values on top, or a table directly inside one, gets its contents from a metatable. The
  * host reads results raw and would miss those contents. */
 LUA_JUMPS void sandbox_check_results(lua_State *L, int count);

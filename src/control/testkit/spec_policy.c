@@ -22,6 +22,7 @@ static int policy_gc(lua_State *L)
 	buf_fini(&p->trial.warnings);
 	buf_fini(&p->params);
 	buf_fini(&p->defaults);
+	buf_fini(&p->repair_params);
 	arena_fini(&p->arena);
 	policy_set_free(p->set);
 	return 0;
@@ -216,6 +217,23 @@ int spec_shared_params(lua_State *L)
 	return 1;
 }
 
+static LUA_JUMPS int write_repair_params(lua_State *L)
+{
+	const struct spec_call *call = lua_touserdata(L, 1);
+	(void)policy_push_optional(L, "");
+	view_write_repair_params(L, &call->policy->repair_params);
+	return 0;
+}
+
+int spec_repair_params(lua_State *L)
+{
+	struct spec_policy *p = luaL_checkudata(L, 1, SPEC_POLICY_TYPE);
+	buf_clear(&p->repair_params);
+	run(L, &(struct spec_call){ .policy = p, .function = "" }, write_repair_params);
+	lua_pushstring(L, p->repair_params.len > 0 ? buf_cstr(&p->repair_params) : NULL);
+	return 1;
+}
+
 void spec_use_placement(lua_State *L, int policy, struct cluster_view *view)
 {
 	view->placement = (struct view_policy){ 0 };
@@ -286,6 +304,7 @@ static LUA_JUMPS int policy_index(lua_State *L)
 static void finish_loading(struct spec_policy *p)
 {
 	p->trial.text = text_of(p);
+	p->trial.tolerates_errors = p->tolerates_errors;
 	if (p->engine == POLICY_ENGINE_UNDECIDED)
 		p->engine = p->trial.text.engine = policy_engine_of(&p->trial.text);
 	p->set = policy_set_new_trial(&p->trial);

@@ -186,6 +186,8 @@ static LUA_JUMPS void try_place(lua_State *L, struct trial *t)
 static LUA_JUMPS void try_plan(lua_State *L, struct trial *t)
 {
 	struct plan_result plan;
+	lua_getfield(L, TRY_ARGS, "ignores_rules");
+	t->view.ignores_rules = lua_toboolean(L, -1);
 	lua_getfield(L, TRY_ARGS, "placement");
 	spec_use_placement(L, lua_gettop(L), &t->view);
 	struct spec_policy *placement = lua_touserdata(L, -1);
@@ -646,9 +648,9 @@ void spec_push_lines(lua_State *L, struct str text)
 
 int spec_try(lua_State *L)
 {
-	static const char *const fields[] = { "topic",    "partitions", "member",      "assignment", "old",
-		                              "new",      "placement",  "kind",        "request",    "layout",
-		                              "suspects", "members",    "assignments", NULL };
+	static const char *const fields[] = { "topic",    "partitions", "member",      "assignment",    "old",
+		                              "new",      "placement",  "kind",        "request",       "layout",
+		                              "suspects", "members",    "assignments", "ignores_rules", NULL };
 	lua_settop(L, TRY_ARGS);
 	if (lua_isnil(L, TRY_ARGS)) {
 		lua_newtable(L);

@@ -80,6 +80,7 @@ static LUA_JUMPS void read_options(lua_State *L, struct spec_leader *leader)
 	const bool has_pauses = lua_getfield(L, AT_OPTIONS, "paused") == LUA_TTABLE;
 	for (enum policy_kind kind = 0; kind < POLICY_KIND_COUNT; kind++)
 		leader->is_paused[kind] = has_pauses && get_flag(L, AT_OPTIONS + 1, policy_kind_name(kind));
+	leader->ignores_rules = get_flag(L, AT_OPTIONS, "ignores_rules");
 	lua_getfield(L, AT_OPTIONS, "skip_s");
 	leader->skipped_ms += (uint64_t)(luaL_optnumber(L, -1, 0) * 1000);
 	lua_settop(L, AT_OPTIONS);
@@ -293,6 +294,7 @@ static LUA_JUMPS int open_controller(lua_State *L)
 		{ "is_broker_down", is_broker_down },
 		{ "label", spec_label },
 		{ "register_members", spec_register_members },
+		{ "repair_params", spec_repair_params },
 		{ "set_load", spec_set_load },
 		{ "tick", spec_tick },
 		{ "turn", turn },

@@ -135,6 +135,7 @@ void cluster_view_push_metatable(lua_State *L)
 	luaL_setfuncs(L, view_place_methods, 0);
 	luaL_setfuncs(L, view_bulk_methods, 0);
 	luaL_setfuncs(L, view_layout_methods, 0);
+	luaL_setfuncs(L, view_rules_methods, 0);
 	luaL_setfuncs(L, view_audit_methods, 0);
 	luaL_setfuncs(L, view_field_methods, 0);
 	luaL_setfuncs(L, view_worklist_methods, 0);

@@ -109,6 +109,7 @@ struct cluster_view {
 	bool in_layout;                           /* The layout's code is running, or has caused the run to fail. */
 	struct view_audit *audit;                 /* view_audit.h; receives the broken rules; may be NULL */
 	struct sandbox_fault *hook_fault;         /* during a run: receives the first error in a hook of the layout */
+	struct sandbox_fault *rule_fault;         /* the same for a rule of the rebalance */
 	struct worklists *worklists;              /* worklist.h; NULL: no run remembers what it has examined */
 	bool in_liveness;                         /* The liveness policy runs; see view_is_alive. */
 	bool in_review;                           /* It is a policy with its own `review`; see evidence.c. */
@@ -179,10 +180,17 @@ LUA_JUMPS void view_write_shared_params(lua_State *L, struct json_writer *w);
 LUA_JUMPS void view_push_fleet_setting(lua_State *L, const struct cluster_view *v, enum fsm_fleet_setting s);
 LUA_JUMPS void view_push_placement_overrides(lua_State *L, const struct cluster_view *v);
 extern const char *const view_rule_params[]; /* parameters of the layout that placement accepts too; NULL at the end */
+bool view_is_shared_param(const char *name); /* one of those, or a fleet setting */
 LUA_JUMPS void cluster_view_use_params(lua_State *L, int policy); /* cluster.params becomes that policy's */
 LUA_JUMPS void cluster_view_push_policy(lua_State *L); /* the table last given to cluster_view_use_params, or nil */
 LUA_JUMPS void cluster_view_push_params(lua_State *L);
 LUA_JUMPS bool cluster_view_has_liveness_policy(lua_State *L); /* Is that table one? */
+
+/* view_rules.c: if the current policy has rules for the rebalance, appends a JSON object with those of its parameters
+ * that the engine reads and that are not at their default. Otherwise it appends nothing. */
+LUA_JUMPS void view_write_repair_params(lua_State *L, struct buf *out);
+/* Gives such parameters to the current policy, which is the built-in one. */
+LUA_JUMPS void view_use_repair_params(lua_State *L, struct str repair_params);
 
 /* view_describe.c: appends what the view shows as JSON, in the form that veena.cluster{} takes.
  * Needs no Lua. ERR_FULL: it would take more than `max` bytes, and `out` is as it was; else ERR_* of the store. */

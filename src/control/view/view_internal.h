@@ -30,7 +30,7 @@ LUA_JUMPS int view_stalled(lua_State *L);   /* cluster:stalled(seconds) */
 LUA_JUMPS int view_find(lua_State *L);      /* cluster:find(query) */
 
 extern const luaL_Reg view_member_methods[], view_topic_methods[], view_place_methods[]; /* each ends with a NULL */
-extern const luaL_Reg view_bulk_methods[], view_layout_methods[], view_audit_methods[];
+extern const luaL_Reg view_bulk_methods[], view_layout_methods[], view_rules_methods[], view_audit_methods[];
 extern const luaL_Reg view_field_methods[], view_worklist_methods[], view_outcome_methods[];
 
 #endif /* CONTROL_VIEW_VIEW_INTERNAL_H */

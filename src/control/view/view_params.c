@@ -16,7 +16,7 @@ const char *const view_rule_params[] = {
 	NULL,
 };
 
-static bool is_shared(const char *name)
+bool view_is_shared_param(const char *name)
 {
 	enum fsm_fleet_setting unused;
 	for (const char *const *rule = view_rule_params; *rule; rule++) {
@@ -82,7 +82,7 @@ static LUA_JUMPS void apply_overrides(lua_State *L, int policy, const char *chun
 			luaL_error(L, "%s: parameter names must be strings", chunk);
 		lua_pushvalue(L, -2);
 		if (lua_rawget(L, params) == LUA_TNIL) {
-			if (!is_placement || !is_shared(lua_tostring(L, -3)))
+			if (!is_placement || !view_is_shared_param(lua_tostring(L, -3)))
 				reject_name(L, params, chunk, lua_tostring(L, -3));
 			lua_pop(L, 2); /* The other policies still read it. */
 			continue;

@@ -171,14 +171,18 @@ static bool are_modules(const struct str_map *lib)
 	return lib->count <= POLICY_MODULES_MAX;
 }
 
+static bool is_params_json(struct str json, struct arena *arena)
+{
+	struct err e;
+	size_t pos;
+	return json.len > 0 && json.len <= POLICY_PARAMS_MAX &&
+	       json_check(json, JSON_DEPTH_DEFAULT, arena, &pos, &e) == 0;
+}
+
 static bool are_params(const struct str_map *params, struct arena *arena)
 {
 	for (size_t i = 0; i < params->count; i++) {
-		const struct str json = params->items[i].value;
-		struct err e;
-		size_t pos;
-		if (json.len == 0 || json.len > POLICY_PARAMS_MAX ||
-		    json_check(json, JSON_DEPTH_DEFAULT, arena, &pos, &e) != 0)
+		if (!is_params_json(params->items[i].value, arena))
 			return false;
 	}
 	return true;
@@ -200,6 +204,8 @@ int fsm_policy_push_4(struct apply *a, const void *command)
 	if (c->kinds.count == 0 || c->kinds.count > POLICY_KIND_COUNT || !are_modules(&c->lib) ||
 	    !are_params(&c->params, a->arena) || !fleet_are_valid(&c->settings) ||
 	    !fleet_are_valid(&c->replaced_settings))
+		return FSM_INVALID;
+	if (c->repair_params.len > 0 && !is_params_json(c->repair_params, a->arena))
 		return FSM_INVALID;
 	for (size_t i = 0; i < c->kinds.count; i++) {
 		if (!policy_kind_find(c->kinds.items[i].key, &kinds[i]) || !c->kinds.items[i].value.p)
@@ -223,6 +229,8 @@ int fsm_policy_push_4(struct apply *a, const void *command)
 			v.settings = c->settings;
 			v.replaced_settings = c->replaced_settings;
 		}
+		if (kinds[i] == POLICY_REBALANCE)
+			v.repair_params = c->repair_params;
 		rc = store_version(a, kinds[i], &v);
 	}
 	return rc;

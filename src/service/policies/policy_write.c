@@ -33,6 +33,7 @@ struct smoke {
 	struct str_map engines;     /* by kind; empty if the version records none */
 	bool gated;                 /* servers of 0.1.0 cannot run it */
 	bool needs_format_4, needs_format_5, needs_format_6;
+	struct str repair_params; /* as in struct policy_version */
 	struct str settings;      /* JSON object: the fleet settings that a placement policy sets */
 	struct str dropped_goals; /* JSON array: the active goals that the new policies lack */
 	/* Only after a change of parameters: the version to store (no kinds: nothing changed), and the effective
@@ -53,6 +54,7 @@ static const struct field smoke_fields[] = {
 	FIELD(BOOL, smoke, needs_format_4, "needs_format_4", 0),
 	FIELD(BOOL, smoke, needs_format_5, "needs_format_5", 0),
 	FIELD(BOOL, smoke, needs_format_6, "needs_format_6", 0),
+	FIELD(STR, smoke, repair_params, "repair_params", FIELD_OPTIONAL),
 	FIELD(JSON, smoke, settings, "settings", FIELD_OPTIONAL),
 	FIELD(JSON, smoke, dropped_goals, "dropped_goals", FIELD_OPTIONAL),
 };
@@ -299,6 +301,7 @@ static struct cmd_policy_push push_command(const struct svc_task *t)
 		.lib = w->changes.p ? w->smoke.lib : p->lib,
 		.params = w->smoke.overrides,
 		.engines = w->smoke.engines,
+		.repair_params = w->smoke.repair_params,
 		.settings = w->fleet.stored,
 		.replaced_settings = w->fleet.replaced,
 		.author = svc_actor(&t->rq.principal),
@@ -308,6 +311,8 @@ static struct cmd_policy_push push_command(const struct svc_task *t)
 
 static unsigned push_type(const struct policy_write *w)
 {
+	if (w->smoke.repair_params.len > 0)
+		return CMD_POLICY_PUSH_7;
 	if (w->smoke.engines.count > 0)
 		return CMD_POLICY_PUSH_5;
 	if (w->smoke.needs_format_4 || w->fleet.stored.count > 0)

@@ -36,8 +36,9 @@ static void tell_policy_faults(const struct ear *to)
 	char text[640];
 
 	for (size_t i = 0; i < count; i++) {
-		snprintf(text, sizeof(text), "the %s policy (%s) failed%s: %.400s", faults[i].kind, faults[i].source,
-		         faults[i].benched ? " and is disabled until its next retry" : "", faults[i].message);
+		snprintf(text, sizeof(text), "the %s policy (%s) failed%s%s: %.400s", faults[i].kind, faults[i].source,
+		         faults[i].benched ? " and is disabled until its next retry" : "",
+		         faults[i].keeps_repairs ? ", but repairs go on" : "", faults[i].message);
 		raise_alarm(to, SVC_ALARM_POLICY_FAULT, text, faults[i].since_ms);
 	}
 }

@@ -1,0 +1,115 @@
+/* The core's side of the rules of a rebalance policy: their calls, their errors, and the parameters with which the
+ * built-in policy plans the repairs if the policy fails. Only the engine calls the methods. */
+#include <lauxlib.h>
+#include <math.h>
+
+#include "control/sandbox/lua_value.h"
+#include "control/view/view_internal.h"
+
+/* Only `with` of the built-in policy loads this module, so it shows that there are rules even behind a wrapper. */
+#define RULES_MODULE "engine.move_rules"
+
+/* try_rule(f, ...) returns the instructions, the result or the error's message, whether it is an error, and the second
+ * result. An exhausted budget still ends the run. */
+static LUA_JUMPS int view_try_rule(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_at(L, 1);
+	luaL_argcheck(L, v && v->sb, 1, "is not the cluster of a policy's run");
+	luaL_checktype(L, 2, LUA_TFUNCTION);
+	const uint64_t before = sandbox_instructions(v->sb);
+	const bool has_failed = !sandbox_pcall_traced(L, lua_gettop(L) - 2, 2);
+	lua_settop(L, 3);
+	lua_pushboolean(L, has_failed);
+	lua_insert(L, 3);
+	lua_pushinteger(L, (lua_Integer)(sandbox_instructions(v->sb) - before));
+	lua_replace(L, 1);
+	return 4;
+}
+
+/* rule_failed(message, rule, hook) reports an error that the run survives. Only the first one of a run is kept. */
+static LUA_JUMPS int view_rule_failed(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const char *message = luaL_checkstring(L, 2);
+	const char *rule = luaL_optstring(L, 3, ""), *hook = luaL_optstring(L, 4, "");
+	if (!v->sb || !v->rule_fault || v->rule_fault->kind != SANDBOX_OK)
+		return 0;
+	sandbox_describe_error(L, message, v->rule_fault);
+	snprintf(v->rule_fault->hook, sizeof(v->rule_fault->hook), "%.100s %.24s", rule, hook);
+	sandbox_warn_with_fields(L, message,
+	                         (const char *const[]){ "code", "hook_failed", "rule", rule, "hook", hook, NULL });
+	return 0;
+}
+
+const luaL_Reg view_rules_methods[] = {
+	{ "try_rule", view_try_rule },
+	{ "rule_failed", view_rule_failed },
+	{ NULL, NULL },
+};
+
+/* ---- the parameters for repairs ---- */
+
+/* JSON has no form for an infinite number, or for a goal with functions. The default stands in for those. */
+static bool is_storable(lua_State *L, int value)
+{
+	if (lua_type(L, value) == LUA_TNUMBER)
+		return isfinite(lua_tonumber(L, value));
+	if (!lua_istable(L, value))
+		return lua_isboolean(L, value) || lua_isstring(L, value);
+	bool has_only_names = lua_rawlen(L, value) > 0;
+	for (lua_pushnil(L); lua_next(L, value); lua_pop(L, 1))
+		has_only_names &= lua_isinteger(L, -2) && lua_type(L, -1) == LUA_TSTRING;
+	return has_only_names;
+}
+
+static bool is_same(lua_State *L, int a, int b)
+{
+	if (!lua_istable(L, a) || !lua_istable(L, b))
+		return lua_rawequal(L, a, b);
+	bool is_equal = lua_rawlen(L, a) == lua_rawlen(L, b);
+	for (lua_Integer i = 1; is_equal && i <= (lua_Integer)lua_rawlen(L, a); i++) {
+		lua_rawgeti(L, a, i);
+		lua_rawgeti(L, b, i);
+		is_equal = lua_rawequal(L, -1, -2);
+		lua_pop(L, 2);
+	}
+	return is_equal;
+}
+
+void view_write_repair_params(lua_State *L, struct buf *out)
+{
+	const int top = lua_gettop(L);
+	const int params = top + 1, defaults = top + 3, kept = top + 4, name = top + 5, value = top + 6;
+	if (!sandbox_has_module(L, RULES_MODULE))
+		return;
+	cluster_view_push_params(L);
+	sandbox_push_module(L, "defaults.rebalance");
+	lua_getfield(L, -1, "params");
+	lua_newtable(L);
+	for (lua_pushnil(L); lua_next(L, params); lua_settop(L, name)) {
+		if (lua_type(L, name) != LUA_TSTRING)
+			continue;
+		const char *key = lua_tostring(L, name);
+		const bool is_read_by_engine = lua_getfield(L, defaults, key) != LUA_TNIL || view_is_shared_param(key);
+		if (!is_read_by_engine || !is_storable(L, value) || is_same(L, value, value + 1))
+			continue;
+		lua_pushvalue(L, value);
+		lua_setfield(L, kept, key);
+	}
+	lua_write_json(L, kept, &(struct json_writer){ .out = out });
+	lua_settop(L, top);
+}
+
+void view_use_repair_params(lua_State *L, struct str repair_params)
+{
+	const int params = lua_gettop(L) + 1;
+	cluster_view_push_params(L);
+	lua_push_json(L, repair_params);
+	luaL_checktype(L, -1, LUA_TTABLE);
+	for (lua_pushnil(L); lua_next(L, params + 1);) {
+		lua_pushvalue(L, -2);
+		lua_insert(L, -2);
+		lua_rawset(L, params);
+	}
+	lua_pop(L, 2);
+}

@@ -138,7 +138,7 @@ end
 local function has_effect(report)
   for _, part in ipairs{ report, table.unpack(report.workers or {}) } do
     if part.moves[1] or part.leader_changes + part.removed_replicas > 0 or part.verdicts[1] or not part.converged
-      or part.before.unplaced ~= part.after.unplaced then
+      or part.before.unplaced ~= part.after.unplaced or part.held then
       return true
     end
   end
@@ -267,19 +267,21 @@ local function try_faults(call, cluster, policies, found, limit_s)
 end
 
 local function show_effect(call, change, cluster, policies, groups, found, limit_s)
-  local report, final = simulate.run_policies(policies, cluster, { deadline_ms = deadline_ms(limit_s) }, groups)
+  local scenario = { deadline_ms = deadline_ms(limit_s) }
+  local report, final, later = simulate.run_policies(policies, cluster, scenario, groups)
+  local ending = report.held or report
   if has_effect(report) then
     show_on_stderr(call, found, simulate_report.show_moves, report, false, true)
   end
   found:warn(advice.after_simulation(policies, report))
-  if report.converged and report.after.violations[1] then
-    found:add_cases(select(2, simulate.try(spec.audit, policies, final, true)))
+  if ending.converged and ending.after.violations[1] then
+    found:add_cases(select(2, simulate.try(spec.audit, policies, later or final, true)))
   end
-  if report.converged and report.after.site_violations > report.before.site_violations then
+  if ending.converged and ending.after.site_violations > report.before.site_violations then
     found:warn{ warnings.new("fewer_sites",
-      { count = report.after.site_violations, count_now = report.before.site_violations }) }
+      { count = ending.after.site_violations, count_now = report.before.site_violations }) }
   end
-  if not report.converged then
+  if not ending.converged then
     -- Two runs that did not come to rest cannot be compared, so the active policies excuse only themselves.
     local warn = change.is_unchanged and limit_s == math.huge and found.warn or found.object
     warn(found, { "the review ended before the cluster came to rest, so more may move; " ..

@@ -33,9 +33,9 @@ local function usage(format, ...)
 end
 
 ---Reports a policy's fault or a wrong scenario as a failure of the command.
----@type fun(f: function, ...: any): any, any
+---@type fun(f: function, ...: any): any, any, any
 local function try(f, ...)
-  local ok, result, second = pcall(f, ...)
+  local ok, result, second, third = pcall(f, ...)
   progress.finish()
   if not ok and type(result) == "table" and (result.exit or result.interrupted) then
     error(result, 0)
@@ -43,7 +43,7 @@ local function try(f, ...)
     client.fail(EXIT.FAILED, type(result) == "table" and result.message .. output.fault_details(result)
       or tostring(result))
   end
-  return result, second
+  return result, second, third
 end
 
 ---@param words? string[]
@@ -302,7 +302,7 @@ local function prepare_change(c, change, is_sample)
   return prepare(fleet, change.candidates or {}, change.params or {})
 end
 
----@type fun(policies: table, cluster: table, scenario: table, groups: table[]): table, userdata
+---@type fun(policies: table, cluster: table, scenario: table, groups: table[]): table, userdata, userdata?
 local function run(policies, cluster, scenario, groups)
   warn{ advice.missing_reports(cluster) }
   progress.begin("simulating", "changes")

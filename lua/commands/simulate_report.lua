@@ -81,6 +81,21 @@ local function add_violations(r, add)
   end
 end
 
+---@param held veena.HeldMoves
+---@return string
+local function describe_held(held)
+  local text = ("moves: %d, leader changes: %d"):format(#held.moves, held.leader_changes)
+  if held.bytes > 0 and held.unsized_moves == 0 then
+    text = ("%s, bytes to copy: %s"):format(text, format_bytes(held.bytes))
+  elseif held.bytes > 0 then
+    text = ("%s, bytes to copy: at least %s"):format(text, format_bytes(held.bytes))
+  end
+  if not held.converged then
+    text = text .. ", and more, since the simulation stopped early"
+  end
+  return text
+end
+
 local function show_summary(r, is_for_person)
   local facts = {}
   local function add(name, format, ...)
@@ -94,6 +109,9 @@ local function show_summary(r, is_for_person)
     add("bytes to copy", "%s", format_bytes(r.bytes))
   end
   add("leader changes", "%d", r.leader_changes)
+  if r.held then
+    add("when the rules allow", "%s", describe_held(r.held))
+  end
   if r.overfills then
     local fullest = {}
     for _, m in ipairs(r.after.members) do
@@ -139,16 +157,28 @@ local function show_summary(r, is_for_person)
   output.facts(facts)
 end
 
+local function shard_move_row(m)
+  return { m.topic .. "/" .. m.partition, m.from or "-", m.to, m.reason }
+end
+
+local function move_row(m)
+  return { m.topic .. "/" .. m.partition, m.from or "-", m.to, m.bytes and format_bytes(m.bytes) or "-", m.reason }
+end
+
 local function show_workers(r, all, is_for_person)
   local facts = {}
   local function add(name, format, ...)
     table.insert(facts, { name, format:format(...) })
   end
   print(("workers of %s:"):format(table.concat(r.topics, ", ")))
-  show_list({ "MOVE", "FROM", "TO", "REASON" }, r.moves, all, function(m)
-    return { m.topic .. "/" .. m.partition, m.from or "-", m.to, m.reason }
-  end)
+  show_list({ "MOVE", "FROM", "TO", "REASON" }, r.moves, all, shard_move_row)
+  if r.held then
+    show_list({ "HELD MOVE", "FROM", "TO", "REASON" }, r.held.moves, all, shard_move_row)
+  end
   add("moves", "%d", #r.moves)
+  if r.held then
+    add("when the rules allow", "moves: %d", #r.held.moves)
+  end
   add("unplaced", "%d -> %d of %d shards", r.before.unplaced, r.after.unplaced, r.after.partitions)
   if r.during and r.during.offline > 0 then
     add("no successor", "%d shards, while their workers are down", r.during.offline)
@@ -178,9 +208,10 @@ end
 function simulate_report.show_moves(report, all, is_review)
   local is_for_person = is_review or output.is_for_terminal()
   show_verdicts(report, all)
-  show_list({ "MOVE", "FROM", "TO", "SIZE", "REASON" }, report.moves, all, function(m)
-    return { m.topic .. "/" .. m.partition, m.from or "-", m.to, m.bytes and format_bytes(m.bytes) or "-", m.reason }
-  end)
+  show_list({ "MOVE", "FROM", "TO", "SIZE", "REASON" }, report.moves, all, move_row)
+  if report.held then
+    show_list({ "HELD MOVE", "FROM", "TO", "SIZE", "REASON" }, report.held.moves, all, move_row)
+  end
   show_list({ "OFFLINE" }, report.after.offline_partitions, all, function(name) return { name } end)
   show_list({ "OFFLINE WHILE DOWN" }, report.during and report.during.offline_partitions or {}, all,
     function(name) return { name } end)
@@ -204,7 +235,12 @@ local function mark_arrays(r)
   for _, list in ipairs{ r.moves, r.added, r.drained, r.failed, r.stopped, r.restarted, r.verdicts, r.overfills } do
     json.array(list)
   end
-  for _, score in ipairs{ r.before, r.after, r.during } do
+  local scores = { r.before, r.after, r.during }
+  if r.held then
+    json.array(r.held.moves)
+    table.insert(scores, r.held.after)
+  end
+  for _, score in ipairs(scores) do
     json.array(score.members)
     json.array(score.offline_partitions)
     json.array(score.violations)

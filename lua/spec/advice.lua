@@ -290,7 +290,8 @@ function advice.uncorrected(report)
     if part == report then
       code = "rule_unmet"
     end
-    for _, v in ipairs(part.converged and part.after.violations or {}) do
+    local ending = part.held or part -- A rule of the layout is not unmet if its moves only have to wait.
+    for _, v in ipairs(ending.converged and ending.after.violations or {}) do
       if v.goal ~= "sites" and not v.goal:find("^sites:") then
         table.insert(warnings, warning_records.new(code, { rule = v.goal, count = v.partitions, example = v.example }))
       end

@@ -20,6 +20,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field paused? table<string, boolean> kinds of policy that are not called
 ---@field skip_s? number time that passes for the controllers' timers, but not for the cluster
 ---@field lists_touched? boolean
+---@field ignores_rules? boolean the engine asks no rule of the rebalance
 
 ---@class veena.Turn what the controllers did at one instant
 ---@field has_changed boolean an intent of a policy took effect, or a leader changed
@@ -44,6 +45,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field paused table<string, boolean> kinds of policy that are not called
 ---@field deadline_ms? number no further pass starts after this value of veena.now_ms()
 ---@field policies table<string, userdata> by kind
+---@field ignores_rules? boolean the engine asks no rule of the rebalance
 ---@field sees_dead? boolean the liveness policy has a rule for dead members
 ---@field owed_moves integer how many of the moves that the last pass wanted have yet to start
 ---@field report table
@@ -252,6 +254,7 @@ end
 function Run:turn(options)
   options = options or {}
   options.paused, options.lists_touched = self.paused, self.brokers ~= nil
+  options.ignores_rules = self.ignores_rules
   local report, turn = self.report, controller.turn(self.cluster, self.policies, options)
   local earlier_moves = #report.moves
   for _, intent in ipairs(turn.intents) do
@@ -280,6 +283,9 @@ end
 ---Returns whether a silent or stopped member has not been found dead, or a slow one has not been set aside. Under a
 ---policy that can remove members, a dead one also awaits a verdict.
 local function awaits_verdict(run)
+  if run.paused.liveness then
+    return false
+  end
   for _, id in ipairs(run.silent) do
     local m = run.cluster:member(id)
     if m and (m.status == "alive" or m.awaits_verdict or run.sees_dead and m.kind ~= "worker") then

@@ -66,7 +66,14 @@ local function shorten(report)
   for _, name in ipairs{ "added", "drained", "failed", "stopped", "restarted", "verdicts" } do
     report[name] = json_list(report[name])
   end
-  for _, score in ipairs{ report.before, report.after, report.during } do
+  local scores = { report.before, report.after, report.during }
+  local held = report.held
+  if held then
+    held.move_count = #held.moves
+    held.moves = json_list(held.moves, LISTED_MAX)
+    table.insert(scores, held.after)
+  end
+  for _, score in ipairs(scores) do
     score.members, score.offline_partitions = json_list(score.members), json_list(score.offline_partitions, LISTED_MAX)
     score.violations = json_list(score.violations)
   end

@@ -1,6 +1,7 @@
 -- veena.simulate(policies, cluster, scenario): apply a scenario to a copy of the cluster, and run the policies until
 -- nothing changes. Returns the report that docs/reference/simulation.md describes, and the final cluster.
 
+local held_moves = require "veena.spec.held_moves"
 local labels = require "veena.spec.labels"
 local leader = require "veena.spec.leader"
 local selectors = require "veena.spec.selectors"
@@ -209,7 +210,9 @@ end
 ---@param policies table<string, userdata> by kind; the built-in policy replaces a missing one
 ---@param c table cluster
 ---@param scenario? veena.Scenario
----@return table report, table cluster
+---@return table report
+---@return table cluster
+---@return table? later the cluster after the moves in `report.held`
 return function(policies, c, scenario)
   scenario = scenario or {}
   validate(scenario)
@@ -260,6 +263,14 @@ return function(policies, c, scenario)
   report.after = score(run, run.cluster, site_tag)
   for _, row in ipairs(run.brokers and report.after.members or {}) do
     row.disk, row.peak_disk = run.brokers:disk(row.id)
+  end
+  if report.converged then
+    local held, later = held_moves.find(run, { passes = scenario.passes, deadline_ms = scenario.deadline_ms })
+    if held then
+      held.after = score(run, later, site_tag)
+      report.held = held
+      return report, run.cluster, later
+    end
   end
   return report, run.cluster
 end

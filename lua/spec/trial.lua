@@ -8,6 +8,7 @@
 -- `called`, if given, gets `true` by the name of each kind that was called.
 
 local balance = require "veena.spec.balance"
+local controller = require "veena.spec.controller"
 local dice = require "veena.spec.dice"
 local requests = require "veena.spec.requests"
 local veena = require "veena.spec"
@@ -190,7 +191,8 @@ local function is_given_up(c, intent)
 end
 
 function Trial:rebalance()
-  local r = self:ask("rebalance", self.cluster, { placement = self.policies.placement })
+  local r = self:ask("rebalance", self.cluster, { placement = self.policies.placement,
+    ignores_rules = self.ignores_rules })
   for _, intent in ipairs(r.intents) do
     if is_given_up(self.cluster, intent) then
       self.causes = self.causes + 1
@@ -565,6 +567,14 @@ function Trial:play()
   self:compare("rebalance", twin, { placement = self.policies.placement })
   if case.topics[1] then
     self:compare("placement", twin, { topic = case.topics[1].name })
+  end
+  -- A rule may hold a move for any time, so the end is evaluated only after the moves that it holds.
+  if controller.repair_params(self.policies.rebalance) then
+    if not self:settle() then
+      return
+    end
+    self.ignores_rules = true
+    self.causes = self.causes + 1
   end
   for hour = 0, HOURS do
     if not self:settle() then

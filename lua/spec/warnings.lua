@@ -16,6 +16,7 @@ local warnings = {}
 ---@field count? integer The number of partitions or shards concerned.
 ---@field goal? string
 ---@field hook? string
+---@field parameter? string
 
 ---@class veena.WarningCode
 ---@field message? string A template, in which `{name}` stands for a field. Without one, the producer has the message.
@@ -65,6 +66,7 @@ warnings.CODES = {
 
   hook_failed = { is_from_sandbox = true },
   goal_undone = { is_from_sandbox = true },
+  unused_parameter = { is_from_sandbox = true, is_advisory = true },
   unknown_metric = { is_from_sandbox = true, is_about_cluster = true },
   unknown_tag = { is_from_sandbox = true, is_about_cluster = true },
 

@@ -170,7 +170,7 @@ end
 ---@param brokers table
 ---@param groups table[] test clusters
 ---@param scenario veena.Scenario loses its labels, and the selectors that match only workers
----@return table report, table cluster
+---@return table report, table cluster, table? later
 function workers.simulate(policies, brokers, groups, scenario)
   brokers, groups = share_labels(brokers, groups, scenario)
   reject_workers(brokers, groups, scenario)
@@ -182,7 +182,7 @@ function workers.simulate(policies, brokers, groups, scenario)
   for _, field in ipairs{ "drain", "fail", "stop", "restart" } do
     scenario[field] = scenario[field] and share_selectors(scenario[field], brokers, groups, scenarios, field)
   end
-  local report, final = veena.simulate(policies, brokers, scenario)
+  local report, final, later = veena.simulate(policies, brokers, scenario)
   if groups[1] and report.quorum then
     local tolerant = {}
     for kind, policy in pairs(policies) do
@@ -194,7 +194,7 @@ function workers.simulate(policies, brokers, groups, scenario)
       report.workers[i].topics = workers.topics(group)
     end
   end
-  return report, final
+  return report, final, later
 end
 
 return workers

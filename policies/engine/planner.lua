@@ -164,6 +164,7 @@ function planner.begin(cluster, params, extra)
   local plan = goals.new_plan(cluster, "plan", params, extra)
   local audit_part = cluster:audit_part()
   assert(options.check(plan.options))
+  cluster:check_params(params or {})
   plan.is_audit = audit_part ~= nil
   local is_enabled = plan.slots.moves > 0
   disks.read(plan)

@@ -71,6 +71,7 @@ local KIT = [[
 ---@field placement? spec.Policy
 ---@field layout? spec.Policy
 ---@field kind? spec.Kind
+---@field ignores_rules? boolean a rebalance asks none of its rules
 
 ---@class spec.Intent
 ---@field topic? string
@@ -175,10 +176,20 @@ local KIT = [[
 ---@field summary? string the reason in words for people, if those differ
 ---@field obstacles? { goal: string, code: string, name: string?, reason: string, summary: string }[]
 ---@field quorum boolean
+---@field held? spec.HeldMoves
 ---@field aborts integer with realistic brokers
 ---@field seconds number with realistic brokers
 ---@field busy_s number with realistic brokers
 ---@field overfills { member: string, topic: string, partition: integer, disk: number, is_repair: boolean }[]
+
+---What will follow once the rules of the rebalance allow it.
+---@class spec.HeldMoves
+---@field moves spec.Move[]
+---@field bytes number
+---@field unsized_moves integer
+---@field leader_changes integer
+---@field converged boolean
+---@field after spec.Score
 
 ---@class spec.Range
 ---@field min number

@@ -1,5 +1,6 @@
 /* The core's side of the rules of a rebalance policy: their calls, their errors, and the parameters with which the
- * built-in policy plans the repairs if the policy fails. Only the engine calls the methods. */
+ * built-in policy plans the repairs if the policy fails. A trial also finds the parameters that never reach the engine.
+ * Only the engine calls the methods. */
 #include <lauxlib.h>
 #include <math.h>
 
@@ -8,6 +9,8 @@
 
 /* Only `with` of the built-in policy loads this module, so it shows that there are rules even behind a wrapper. */
 #define RULES_MODULE "engine.move_rules"
+#define SHIPPED_MODULE "shipped.rebalance"
+#define DEFAULTS_MODULE "defaults.rebalance" /* an instance that no policy has changed */
 
 /* try_rule(f, ...) returns the instructions, the result or the error's message, whether it is an error, and the second
  * result. An exhausted budget still ends the run. */
@@ -41,12 +44,6 @@ static LUA_JUMPS int view_rule_failed(lua_State *L)
 	return 0;
 }
 
-const luaL_Reg view_rules_methods[] = {
-	{ "try_rule", view_try_rule },
-	{ "rule_failed", view_rule_failed },
-	{ NULL, NULL },
-};
-
 /* ---- the parameters for repairs ---- */
 
 /* JSON has no form for an infinite number, or for a goal with functions. The default stands in for those. */
@@ -76,28 +73,49 @@ static bool is_same(lua_State *L, int a, int b)
 	return is_equal;
 }
 
-void view_write_repair_params(lua_State *L, struct buf *out)
+/* Pushes the parameters of the built-in policy, in the instance with this module name. */
+static LUA_JUMPS void push_built_in_params(lua_State *L, const char *module)
 {
-	const int top = lua_gettop(L);
-	const int params = top + 1, defaults = top + 3, kept = top + 4, name = top + 5, value = top + 6;
-	if (!sandbox_has_module(L, RULES_MODULE))
-		return;
-	cluster_view_push_params(L);
-	sandbox_push_module(L, "defaults.rebalance");
-	lua_getfield(L, -1, "params");
-	lua_newtable(L);
+	sandbox_push_module(L, module);
+	lua_pushliteral(L, "params");
+	if (lua_rawget(L, -2) != LUA_TTABLE) {
+		lua_pop(L, 1);
+		lua_newtable(L);
+	}
+	lua_remove(L, -2);
+}
+
+/* Pops a table of parameters, and copies those that the engine reads and that are not at their default. */
+static LUA_JUMPS void keep_changed(lua_State *L, int defaults, int kept)
+{
+	const int params = lua_gettop(L), name = params + 1, value = params + 2, usual = params + 3;
 	for (lua_pushnil(L); lua_next(L, params); lua_settop(L, name)) {
 		if (lua_type(L, name) != LUA_TSTRING)
 			continue;
 		const char *key = lua_tostring(L, name);
 		const bool is_read_by_engine = lua_getfield(L, defaults, key) != LUA_TNIL || view_is_shared_param(key);
-		if (!is_read_by_engine || !is_storable(L, value) || is_same(L, value, value + 1))
+		if (!is_read_by_engine || !is_storable(L, value) || is_same(L, value, usual))
 			continue;
 		lua_pushvalue(L, value);
 		lua_setfield(L, kept, key);
 	}
+	lua_pop(L, 1);
+}
+
+void view_write_repair_params(lua_State *L, struct buf *out)
+{
+	const int defaults = lua_gettop(L) + 1, kept = defaults + 1;
+	if (!sandbox_has_module(L, RULES_MODULE))
+		return;
+	push_built_in_params(L, DEFAULTS_MODULE);
+	lua_newtable(L);
+	/* A wrapper need not expose the table that the built-in `plan` reads. */
+	push_built_in_params(L, SHIPPED_MODULE);
+	keep_changed(L, defaults, kept);
+	cluster_view_push_params(L);
+	keep_changed(L, defaults, kept);
 	lua_write_json(L, kept, &(struct json_writer){ .out = out });
-	lua_settop(L, top);
+	lua_pop(L, 2);
 }
 
 void view_use_repair_params(lua_State *L, struct str repair_params)
@@ -113,3 +131,49 @@ void view_use_repair_params(lua_State *L, struct str repair_params)
 	}
 	lua_pop(L, 2);
 }
+
+/* ---- parameters without an effect ---- */
+
+/* check_params(params) tells a trial which parameters the engine was given. It warns of each parameter of the engine
+ * that the policy declares with another value. A policy that passes a value of its own making has a reason for it. */
+static LUA_JUMPS int view_check_params(lua_State *L)
+{
+	enum { GIVEN = 2, DECLARED, DEFAULTS, NAME, DEFAULT, WANTED, USED };
+	const struct cluster_view *v = cluster_view_check(L);
+	if (!v->sb || !v->is_trial)
+		return 0;
+	luaL_checktype(L, GIVEN, LUA_TTABLE);
+	lua_settop(L, GIVEN);
+	bool is_built_in = false;
+	if (sandbox_has_module(L, SHIPPED_MODULE)) {
+		push_built_in_params(L, SHIPPED_MODULE);
+		is_built_in = lua_rawequal(L, -1, GIVEN);
+		lua_pop(L, 1);
+	}
+	cluster_view_push_params(L);
+	if (lua_rawequal(L, DECLARED, GIVEN))
+		return 0;
+	push_built_in_params(L, DEFAULTS_MODULE);
+	for (lua_pushnil(L); lua_next(L, DEFAULTS); lua_settop(L, NAME)) {
+		const char *name = luaL_checkstring(L, NAME);
+		if (lua_getfield(L, DECLARED, name) != lua_type(L, DEFAULT))
+			continue;
+		const bool is_given = lua_getfield(L, GIVEN, name) != LUA_TNIL;
+		if ((is_given && !is_built_in) || is_same(L, WANTED, is_given ? USED : DEFAULT))
+			continue;
+		const char *remedy = is_built_in
+		                         ? "`plan` of the built-in policy reads its own `params`; set it there"
+		                         : "the policy does not pass it; call engine.plan(cluster, cluster.params)";
+		sandbox_warn_with_fields(
+		    L, lua_pushfstring(L, "the parameter %s has no effect on the engine, because %s", name, remedy),
+		    (const char *const[]){ "code", "unused_parameter", "parameter", name, NULL });
+	}
+	return 0;
+}
+
+const luaL_Reg view_rules_methods[] = {
+	{ "try_rule", view_try_rule },
+	{ "rule_failed", view_rule_failed },
+	{ "check_params", view_check_params },
+	{ NULL, NULL },
+};

@@ -27,16 +27,28 @@ function violations({ before: { violations: before = [] }, after: { violations: 
   });
 }
 
-/** @param {Api.Simulation} report */
+/** @param {{moves: Api.Intent[], move_count?: number}} report */
 const countMoves = (report) => report.move_count ?? report.moves.length;
 
 /** @param {Api.Simulation & {topics: string[]}} group */
-const workerMoves = (group) => `Workers of ${group.topics.join(", ")}: ${plural(countMoves(group), "move")}`;
+const workerMoves = (group) => `Workers of ${group.topics.join(", ")}: ${plural(countMoves(group), "move")}` +
+  (group.held ? `, and ${count(countMoves(group.held))} more when the rules allow` : "");
+
+/** @param {Api.HeldMoves} held */
+const heldLine = (held) => `When the rules allow: ${held.converged ? "" : "at least "}` +
+  `${plural(countMoves(held), "move")}, ${plural(held.leader_changes, "leader change")}`;
+
+/** @param {Api.HeldMoves} held */
+function heldMoves(held) {
+  const listed = held.moves.slice(0, INTENTS_SHOWN);
+  return h("details", {}, h("summary", {}, heldLine(held)), intentTable(listed, countMoves(held) - listed.length));
+}
 
 /** Returns the effect of a change in a few lines, for a confirmation. @param {Api.Simulation} report */
 export function effectLines(report) {
   const amount = `${plural(countMoves(report), "move")}, ${plural(report.leader_changes, "leader change")}`;
-  return [`Brokers: ${report.converged ? "" : "at least "}${amount}`, ...(report.workers ?? []).map(workerMoves)];
+  return [`Brokers: ${report.converged ? "" : "at least "}${amount}`,
+    ...report.held ? [heldLine(report.held)] : [], ...(report.workers ?? []).map(workerMoves)];
 }
 
 /** Returns a line for each distinct way in which members would be treated. @param {Api.FaultTrial} trial */
@@ -71,6 +83,7 @@ export function simulationResult(report) {
     violations(report, "Partitions"),
     simulationMaps(report, "broker", siteTag),
     moves > 0 && h("details", {}, h("summary", {}, plural(moves, "move")), intentTable(listed, moves - listed.length)),
+    report.held && heldMoves(report.held),
     (report.workers ?? []).map((group) => [
       h("h3", {}, workerMoves(group)), conclusion(group), violations(group, "Shards"),
       simulationMaps(group, "worker", siteTag),

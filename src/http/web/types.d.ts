@@ -119,7 +119,9 @@ declare namespace Api {
     before: Score; after: Score; moves: Intent[]; move_count?: number; bytes: number; unsized_moves: number;
     leader_changes: number; converged: boolean; quorum: boolean; passes: number; reason: string;
     refused: Record<string, number>; workers?: (Simulation & { topics: string[] })[]; summary?: string;
+    held?: HeldMoves;
   }
+  interface HeldMoves { moves: Intent[]; move_count?: number; leader_changes: number; converged: boolean }
 }
 
 // The parts of CodeMirror 5 that code.js uses.

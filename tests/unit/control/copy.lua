@@ -81,7 +81,7 @@ local READS = {
 
 -- These write, belong to one run or to the active policies, or are the test kit's own. `random` follows from `index`.
 local NOT_READS = "log blocked unchecked expose layout call_layout try_layout hook_failed allowed random worklist " ..
-	"try_rule rule_failed " ..
+	"try_rule rule_failed check_params " ..
 	"examined audit_part audited violation outcome apply after with report"
 
 local function walk(c)

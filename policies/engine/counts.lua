@@ -150,7 +150,13 @@ local function exchange_topics(plan, entry, from, to, reason)
   slots.hold_bytes(plan, p.bytes)
   local back = pick.by_topic(plan, query)
   slots.hold_bytes(plan, -p.bytes)
-  if back and back ~= query.fallback then
+  if not back or back == query.fallback then
+    return
+  end
+  local obstacle = slots.refuse_unpaced(plan, p, back)
+  if obstacle then
+    outcome.note(plan, obstacle, "%s", reason)
+  else
     changes.exchange(plan, { p = p, from = from, to = to, reason = reason }, back)
   end
 end

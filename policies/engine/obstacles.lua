@@ -33,6 +33,7 @@ obstacles.OLD_LEADER = { code = "old_leader" }
 
 -- A balance that no change can improve
 obstacles.SIZES = { code = "sizes" }
+obstacles.PACING = { code = "pacing" }
 obstacles.UNSHARED = { code = "unshared" }
 obstacles.UNSIZED = { code = "unsized" }
 obstacles.OTHER_DATA = { code = "other_data" }

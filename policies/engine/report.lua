@@ -54,6 +54,7 @@ local OBSTACLES = {
   old_target = "$members with an older data_version",
   old_leader = "leaders with an older data_version",
   sizes = "$partition sizes",
+  pacing = "pacing: an exchange needs two slots, and a topic with fewer than 16 shards has one",
   unshared = "the lack of a shared $partition",
   unsized = "$partitions without a reported size",
   other_data = "other data",

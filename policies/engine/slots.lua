@@ -15,6 +15,7 @@
 -- A repair displaces other moves only for max_moves and the member share; see `displace`.
 --
 -- The core checks max_moves and max_transfers again, and paces the moves of shards, whatever a policy plans.
+-- pacing.lua keeps that from breaking up a change.
 
 local obstacles = require "engine.obstacles"
 
@@ -31,6 +32,8 @@ local slots = {}
 ---@field copies table<engine.Member, integer> the copies in flight to or from each member
 ---@field optional engine.OptionalMove[] the moves for the layout and for balance
 ---@field needed engine.OptionalMove[] the other moves that a partition which rejects writes may displace
+---@field group? engine.PacedSlots the core's limit on the moves of a group of workers; nil for brokers
+---@field pacing? engine.Pacing
 
 ---A move in flight that a repair may abort to get its slot.
 ---@class engine.OptionalMove: engine.Move
@@ -48,7 +51,7 @@ function slots.new(plan)
     member_share = math.max(1, max_moves * 3 // 4)
   end
   return { moves = max_moves, transfers = transfers, bytes = 0, moving = 0, deferred = 0, member_share = member_share,
-    copies = {}, optional = {}, needed = {} }
+    copies = {}, optional = {}, needed = {}, group = plan.cluster:pacing() }
 end
 
 ---Returns the free slots for the kind of change that the current step plans.
@@ -81,6 +84,12 @@ function slots.refuse_count(plan, count)
   return obstacles.MAX_MOVES
 end
 
+---Returns an obstacle if the core would not start the moves of both shards, or nil.
+---@type fun(plan: engine.Plan, p: engine.Partition, q: engine.Partition): engine.Obstacle?
+function slots.refuse_unpaced(plan, p, q)
+  return plan.slots.group and require("engine.pacing").refuse_exchange(plan, p, q)
+end
+
 ---Returns the limit that refuses the exchange of two partitions, or nil.
 ---@type fun(plan: engine.Plan, p: engine.Partition, q: engine.Partition): engine.Obstacle?
 function slots.refuse_exchange(plan, p, q)
@@ -89,7 +98,7 @@ function slots.refuse_exchange(plan, p, q)
   if not obstacle and limit > 0 and plan.slots.bytes + p.bytes + q.bytes > limit then
     return obstacles.MAX_BYTES
   end
-  return obstacle
+  return obstacle or slots.refuse_unpaced(plan, p, q)
 end
 
 ---Counts the bytes of half an exchange during the search for the other half. A negative number releases them.
@@ -128,6 +137,9 @@ end
 ---Returns true if the change must wait for a later pass. All its moves start together or wait together.
 ---@type fun(plan: engine.Plan, change: engine.Change): boolean
 function slots.must_defer(plan, change)
+  if plan.slots.group and not change.cause.is_urgent and require("engine.pacing").must_defer(plan, change) then
+    return true
+  end
   -- Only the first move counts against the member share. Otherwise a group that is larger than the share, or the
   -- partners of a repair, could never follow it.
   return not change.follows and find_saturated(plan, change.moves[1]) ~= nil

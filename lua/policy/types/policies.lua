@@ -157,6 +157,7 @@ local POLICIES = [[
 ---@field find fun(self, query: table): { topic: string, partition: integer }[]
 ---@field overview fun(self): { topics: integer, has_load: boolean }
 ---@field protects fun(self, topic: string, partition: integer, id: string, is_urgent?: boolean): string?
+---@field pacing fun(self, topic?: string): { total: integer, free: integer }?
 ---@field holdings fun(self, id: string, slice?: integer, slices?: integer): table[]
 ---@field survey fun(self, fleet: table[], options: table): table
 ---@field members fun(self, filter?: veena.MemberFilter): veena.Member[]

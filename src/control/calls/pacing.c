@@ -4,26 +4,8 @@
  * step of a rollout wait for them. */
 #include "control/calls/pacing.h"
 
+#include "control/view/view_pacing.h"
 #include "control/view/view_scope.h"
-#include "fsm/workers/runs.h"
-
-#define SHARDS_PER_SLOT 8
-
-static int64_t count_free_slots(struct store_txn *txn, struct str name)
-{
-	struct fsm_topic t;
-	if (fsm_get_topic(txn, name, &t) != 0)
-		return 0;
-	int64_t slots = t.partition_count < SHARDS_PER_SLOT ? 1 : t.partition_count / SHARDS_PER_SLOT;
-	for (uint32_t p = 0; p < t.partition_count; p++) {
-		const struct fsm_run run = fsm_get_run(txn, name, p);
-		struct fsm_owner o;
-		fsm_topic_owner(&t, p, &o);
-		if (o.target.len > 0 || (run.is_planned && fsm_run_is_starting(&run)))
-			slots--;
-	}
-	return slots;
-}
 
 struct slots {
 	const struct str_list *topics;
@@ -65,10 +47,10 @@ void pacing_trim_plan(const struct cluster_view *v, struct arena *arena, struct 
 	struct slots slots = {
 		.topics = &v->scope->topics,
 		.by_topic = arena_alloc(arena, v->scope->topics.count * sizeof(int64_t)),
-		.total = v->settings[FSM_SETTING_MAX_TRANSFERS] - (int64_t)v->scope->moves,
+		.total = view_scope_slots(v).free,
 	};
 	for (size_t i = 0; i < slots.topics->count; i++)
-		slots.by_topic[i] = count_free_slots(v->txn, slots.topics->items[i]);
+		slots.by_topic[i] = view_topic_slots(v, slots.topics->items[i]).free;
 	for (const struct plan_intent *in = plan->items; in < plan->items + plan->count; in++)
 		if (starts_move(in) && is_from_stopping_worker(v, in))
 			take_slot(&slots, in->topic);

@@ -70,16 +70,17 @@ static LUA_JUMPS struct fsm_stat *find_or_add_stat(lua_State *L, struct fsm_stat
 	return &stats->items[stats->count++];
 }
 
-/* A number that has only an average was also reported as that. */
-static LUA_JUMPS void read_stats(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
+/* A number that has only an average was also reported as that. `p` is NULL for a member's numbers. */
+static LUA_JUMPS void read_stats(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key,
+                                 const struct view_partition *p)
 {
 	struct fsm_stats stats, means;
 	const bool has_stats = parse_numbers(L, c, record, "stats", &stats);
 	const bool has_means = parse_numbers(L, c, record, "smoothed", &means);
-	if (!has_stats) {
-		stats.count = 0;
-		stats.age_ms = 0;
-	}
+	if (!has_stats)
+		stats = (struct fsm_stats){ 0 };
+	if (p)
+		fsm_load_set_reporter(&stats, p->owner.owner);
 	for (size_t i = 0; has_means && i < means.count; i++)
 		fsm_load_set_mean(find_or_add_stat(L, &stats, &means.items[i]), means.items[i].value);
 	if (has_stats || has_means)
@@ -252,7 +253,7 @@ void spec_read_member_load(lua_State *L, struct spec_cluster *c, int record, con
 	put(c, fault, "", 0); /* A member that is described again has recovered, unless it says otherwise. */
 	read_fault(L, c, record, fault);
 	luaL_checkstack(L, LUA_MINSTACK, NULL);
-	read_stats(L, c, record, fsm_member_key(FSM_REPORT_MEMBER_STATS, m->id));
+	read_stats(L, c, record, fsm_member_key(FSM_REPORT_MEMBER_STATS, m->id), NULL);
 	read_ledger(L, c, record, m->id);
 	read_stalled_from(L, c, record, m->id);
 }
@@ -313,7 +314,7 @@ void spec_read_partition_load(lua_State *L, struct spec_cluster *c, int record, 
 		put(c, view_partition_key(FSM_REPORT_PARTITION_HISTORY, p), &h, sizeof(h));
 	read_replica_facts(L, c, record, p);
 	read_former_owner(L, c, record, view_partition_key(FSM_REPORT_FORMER_OWNER, p));
-	read_stats(L, c, record, view_partition_key(FSM_REPORT_PARTITION_STATS, p));
+	read_stats(L, c, record, view_partition_key(FSM_REPORT_PARTITION_STATS, p), p);
 	read_progress(L, c, record, view_partition_key(FSM_REPORT_MOVE, p));
 	read_last_bytes(L, c, record, p);
 	read_old_logs(L, c, record, p);
@@ -327,13 +328,15 @@ void spec_read_partition_load(lua_State *L, struct spec_cluster *c, int record, 
 
 /* ---- c:report ---- */
 
-/* Stores a report as the leader does when a broker sends one. */
+/* Stores a report as the leader does when a broker sends one. `p` is NULL for a member's numbers. */
 static LUA_JUMPS enum fsm_load_outcome store_report(lua_State *L, struct spec_cluster *c, int record,
-                                                    struct fsm_report_key key)
+                                                    struct fsm_report_key key, const struct view_partition *p)
 {
 	struct fsm_stats stats;
 	if (!parse_numbers(L, c, record, "stats", &stats))
 		return FSM_LOAD_DROPPED;
+	if (p)
+		fsm_load_set_reporter(&stats, p->owner.owner);
 	return fsm_load_report(c->view.reports, key, &stats, c->view.reports_ms, (int64_t)c->view.now_s);
 }
 
@@ -343,7 +346,7 @@ static LUA_JUMPS void store_partition_report(lua_State *L, struct spec_cluster *
 	const struct cluster_view *v = &c->view;
 	const struct fsm_report_key key = view_partition_key(FSM_REPORT_PARTITION_STATS, p);
 	struct fsm_history h;
-	if (store_report(L, c, record, key) != FSM_LOAD_FIRST_SIZE)
+	if (store_report(L, c, record, key, p) != FSM_LOAD_FIRST_SIZE)
 		return;
 	if (view_partition_history(v, p, &h) != 0 ||
 	    fsm_load_note_missed_move(v->reports, key, v->txn, p->topic, p->owner.owner, h.at, (int64_t)v->now_s) != 0)
@@ -378,7 +381,7 @@ void spec_read_report(lua_State *L, struct spec_cluster *c)
 		spec_check_fields(L, item, "a member's report", member_fields);
 		if (!fsm_members_find(c->view.members, id))
 			luaL_error(L, "report: no member '%s'", id.p);
-		store_report(L, c, item, fsm_member_key(FSM_REPORT_MEMBER_STATS, id));
+		store_report(L, c, item, fsm_member_key(FSM_REPORT_MEMBER_STATS, id), NULL);
 		return;
 	}
 	spec_check_fields(L, item, "a partition's report", partition_fields);
@@ -397,7 +400,7 @@ int spec_set_load(lua_State *L)
 	if (!parse_numbers(L, c, item, "stats", &changes))
 		return 0;
 	if (!fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms))
-		stats.count = 0;
+		stats = (struct fsm_stats){ 0 };
 	for (const struct fsm_stat *s = changes.items; s < changes.items + changes.count; s++)
 		*find_or_add_stat(L, &stats, s) = *s;
 	stats.age_ms = 0;

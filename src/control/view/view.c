@@ -4,6 +4,7 @@
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "control/view/view_pacing.h"
 #include "control/view/view_returns.h"
 
 void cluster_view_attach(struct cluster_view *v, struct sandbox *sb, struct buf *warnings)
@@ -140,6 +141,7 @@ void cluster_view_push_metatable(lua_State *L)
 	luaL_setfuncs(L, view_field_methods, 0);
 	luaL_setfuncs(L, view_worklist_methods, 0);
 	luaL_setfuncs(L, view_return_methods, 0);
+	luaL_setfuncs(L, view_pacing_methods, 0);
 	luaL_setfuncs(L, view_outcome_methods, 0);
 	lua_pushcclosure(L, view_index, 1);
 	lua_setfield(L, -2, "__index");

@@ -2,6 +2,9 @@
 #include "fsm/reports/load.h"
 
 #include <math.h>
+#include <string.h>
+
+#include "fsm/changes/changes.h"
 
 #define WINDOW 40       /* reports that the mean covers */
 #define NOISE_WINDOW 8  /* the same for the noise */
@@ -10,6 +13,12 @@
 #define STEP_JUMPS 3    /* jumps in a row and in one direction that restart the mean */
 #define LATE_S 120      /* A report may have been measured this long before it arrives. */
 #define KEEP_MINUTES 15 /* Brokers keep departed data for 10 minutes, and then need a confirmation and a report. */
+
+/* Two minutes of warm-up, and the report that covers their end. */
+#define WARM_UP_MS 150000
+
+/* Any other value of `reporter` is a hash of a member's id. */
+enum { REPORTER_UNKNOWN, REPORTER_RESTARTED, REPORTER_FIRST_HASH };
 
 static double positive(double x)
 {
@@ -43,6 +52,44 @@ static void smooth(struct fsm_stat *s, const struct fsm_stat *last)
 		s->samples = 1;
 		s->jumps = 0;
 	}
+}
+
+/* ---- warm-up ---- */
+
+/* A program that has just started fills its caches and works off a backlog. If that load counted, each move would make
+ * its target look overloaded, and cause the next move. */
+static uint32_t find_warm_up_left(const struct fsm_stats *s, const struct fsm_stats *last)
+{
+	if (last->reporter != REPORTER_UNKNOWN && last->reporter != s->reporter)
+		return WARM_UP_MS;
+	if (last->age_ms >= last->warm_up_ms)
+		return 0;
+	return last->warm_up_ms - (uint32_t)last->age_ms;
+}
+
+static void keep_mean(struct fsm_stat *s, const struct fsm_stat *last)
+{
+	s->mean = last->mean;
+	s->noise = last->noise;
+	s->samples = last->samples;
+}
+
+void fsm_load_set_reporter(struct fsm_stats *s, struct str member)
+{
+	s->reporter = (uint16_t)(REPORTER_FIRST_HASH + fsm_hash(member) % (UINT16_MAX - REPORTER_FIRST_HASH));
+}
+
+/* The stored value is a struct fsm_stats that is cut off after its last item. */
+static void note_restart(void *value, const void *arg)
+{
+	const uint16_t reporter = REPORTER_RESTARTED;
+	(void)arg;
+	memcpy((char *)value + offsetof(struct fsm_stats, reporter), &reporter, sizeof(reporter));
+}
+
+void fsm_load_note_restart(struct fsm_reports *r, struct fsm_report_key partition)
+{
+	fsm_reports_update(r, partition, 0, note_restart, NULL);
 }
 
 /* ---- the ledger ---- */
@@ -150,11 +197,17 @@ enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_k
                                       int64_t now_ms, int64_t now_s)
 {
 	struct fsm_stats last;
-	if (!fsm_stats_get(r, key, &last, now_ms))
+	if (fsm_stats_get(r, key, &last, now_ms))
+		s->warm_up_ms = find_warm_up_left(s, &last);
+	else
 		last.count = 0;
 	for (struct fsm_stat *stat = s->items; stat < s->items + s->count; stat++) {
 		const struct fsm_stat *before = fsm_stats_find(&last, (struct str){ stat->name, stat->name_len });
-		if (before && !is_size(stat))
+		if (!before || is_size(stat))
+			continue;
+		if (s->warm_up_ms > 0)
+			keep_mean(stat, before);
+		else
 			smooth(stat, before);
 	}
 	const struct fsm_stat *bytes = fsm_stats_find(s, STR_LIT("bytes"));

@@ -27,6 +27,11 @@ enum fsm_load_outcome { FSM_LOAD_DROPPED, FSM_LOAD_STORED, FSM_LOAD_FIRST_SIZE }
 /* Store a broker's report about itself or a partition, and set each `mean` in it. A full table drops it. */
 enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s,
                                       int64_t now_ms, int64_t now_s);
+/* Name the owner in a partition's report before storing it. The first report of another owner begins a warm-up, during
+ * which the means stay as they were. */
+void fsm_load_set_reporter(struct fsm_stats *s, struct str member);
+/* Make the partition's next report begin a warm-up, even if it comes from the same owner. */
+void fsm_load_note_restart(struct fsm_reports *r, struct fsm_report_key partition);
 /* Get a partition's last reported size, even if that report has expired, or else the size that the target of its last
  * move reported. `r` may be NULL. */
 bool fsm_load_last_size(struct fsm_reports *r, struct fsm_report_key partition, double *out);

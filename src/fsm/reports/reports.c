@@ -224,7 +224,10 @@ void fsm_reports_update(struct fsm_reports *r, struct fsm_report_key key, size_t
 {
 	pthread_mutex_lock(&r->lock);
 	struct report *e = *find(r, key);
-	fn((e ? e : insert(r, key, NULL, len, 0))->value, arg);
+	if (!e && len > 0)
+		e = insert(r, key, NULL, len, 0);
+	if (e)
+		fn(e->value, arg);
 	pthread_mutex_unlock(&r->lock);
 }
 

@@ -59,7 +59,8 @@ void fsm_reports_forget(struct fsm_reports *r); /* Drop what a new leader would 
  * stored, so that a full table cannot hide a full disk. */
 bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms);
 typedef void fsm_report_update_fn(void *value, const void *arg);
-/* Change a value in place, under the table's lock. A missing one starts as `len` zero bytes. */
+/* Change a value in place, under the table's lock. A missing one starts as `len` zero bytes, or stays
+ * missing if `len` is 0. */
 void fsm_reports_update(struct fsm_reports *r, struct fsm_report_key key, size_t len, fsm_report_update_fn *fn,
                         const void *arg);
 /* Copy a value to `out`, which must be large enough for its kind. Returns its age in milliseconds, or -1 if it is
@@ -92,7 +93,9 @@ void fsm_write_move_progress(struct json_writer *w, const struct fsm_move_progre
 
 struct fsm_stats {
 	int64_t age_ms;
-	size_t count;
+	uint16_t count;
+	uint16_t reporter;   /* of a partition's numbers; see fsm_load_set_reporter */
+	uint32_t warm_up_ms; /* how much of the partition's warm-up was left at this report */
 	struct fsm_stat {
 		double value;    /* as last reported */
 		double mean;     /* smoothed; see load.h */

@@ -6,6 +6,7 @@
 #include "fsm/members/members_internal.h"
 #include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/reports/load.h"
 #include "fsm/workers/workers_internal.h"
 
 #define KIND STR_LIT("shard_run")
@@ -82,6 +83,16 @@ bool run_is_changed_by(struct store_txn *txn, struct str worker, const struct sh
 	return run.state != shard_state_parse(s->state) || run.port != s->port || !str_eq(run.error, error_of(s));
 }
 
+/* Only a node that has led has reports. An error here must not change the entry's result. */
+static void note_restart(struct apply *a, const struct shard_status *s)
+{
+	struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, s->partition, 0 };
+	struct fsm_topic t;
+	if (fsm_reports_ever_had_load(a->reports) && fsm_get_topic(a->txn, s->topic, &t) == 0 &&
+	    fsm_topic_key(&t, a->arena, &key.subject) == 0)
+		fsm_load_note_restart(a->reports, key);
+}
+
 int run_report(struct apply *a, struct str worker, const struct shard_status *s)
 {
 	if (!run_is_changed_by(a->txn, worker, s))
@@ -94,6 +105,7 @@ int run_report(struct apply *a, struct str worker, const struct shard_status *s)
 		run.state = state;
 		run.started_ms = state == SHARD_STARTING ? steady_time_of(a) : 0;
 		run.is_stalled = false;
+		note_restart(a, s);
 	}
 	run.port = s->port;
 	run.error = error_of(s);

@@ -75,6 +75,8 @@ static enum fsm_load_outcome store_stats(struct svc_task *t, struct fsm_report_k
 
 	if (fsm_stats_parse(json, &stats))
 		return FSM_LOAD_DROPPED;
+	if (key.kind == FSM_REPORT_PARTITION_STATS)
+		fsm_load_set_reporter(&stats, t->rq.member_id);
 	return fsm_load_report(t->svc->shared->reports, key, &stats, (int64_t)clock_mono_ms(),
 	                       (int64_t)(clock_wall_ms() / 1000));
 }

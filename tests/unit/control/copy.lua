@@ -53,6 +53,7 @@ local READS = {
 	loads = for_members(function(c, method, id) return method(c, id, "rate") end),
 	topic = for_topics(call), assignments = for_topics(call),
 	holders = for_topics(function(c, method, name) return { method(c, name), method(c, name, true) } end),
+	pacing = for_topics(function(c, method, name) return { group = method(c), topic = method(c, name) } end),
 	assignment = for_topics(function(c, method, name) return method(c, name, 0) end),
 	protects = for_topics(function(c, method, name)
 		return for_members(function(_, _, id) return { method(c, name, 0, id), method(c, name, 0, id, true) } end)(c, "load")

@@ -14,12 +14,14 @@
 static const struct fsm_report_key partition = { FSM_REPORT_PARTITION_STATS, 0, 1 };
 static struct fsm_reports *reports;
 static int64_t now_s;
+static const char *owner;
 
 static int setup(void **state)
 {
 	(void)state;
 	reports = fsm_reports_new(FSM_REPORTS_BYTES);
 	now_s = 1700000000;
+	owner = "a";
 	return 0;
 }
 
@@ -37,6 +39,8 @@ static double report(struct fsm_report_key key, const char *name, double value)
 	char json[100];
 	snprintf(json, sizeof(json), "{\"%s\":%f,\"capacity\":1000}", name, value);
 	assert_null(fsm_stats_parse(str_of(json), &stats));
+	if (key.kind == FSM_REPORT_PARTITION_STATS)
+		fsm_load_set_reporter(&stats, str_of(owner));
 	now_s += 30;
 	assert_true(fsm_load_report(reports, key, &stats, now_s * 1000, now_s));
 	assert_true(fsm_stats_get(reports, key, &stats, now_s * 1000));
@@ -55,6 +59,38 @@ static void noise_is_smoothed_and_a_step_is_followed(void **state)
 		const double allowed = i % 1000 >= 40 ? 0.05 : i % 1000 >= 2 ? 0.2 : 1;
 		assert_true(fabs(mean / rate - 1) < allowed);
 	}
+}
+
+static void a_warm_up_does_not_count_but_a_lasting_load_does(void **state)
+{
+	(void)state;
+	assert_int_equal(report(partition, "rate", 100), 100);
+	owner = "b";
+	for (int i = 0; i < 5; i++)
+		assert_int_equal(report(partition, "rate", 900), 100);
+	for (int i = 0; i < 2; i++)
+		assert_true(report(partition, "rate", 900) > 100);
+	assert_int_equal(report(partition, "rate", 900), 900);
+}
+
+static void a_restart_on_the_same_owner_begins_a_warm_up(void **state)
+{
+	(void)state;
+	fsm_load_note_restart(reports, partition);
+	assert_int_equal(report(partition, "rate", 100), 100);
+	assert_int_equal(report(partition, "rate", 100), 100);
+	fsm_load_note_restart(reports, partition);
+	for (int i = 0; i < 5; i++)
+		assert_int_equal(report(partition, "rate", 0), 100);
+	assert_true(report(partition, "rate", 0) < 100);
+}
+
+static void a_warm_up_does_not_hide_a_size(void **state)
+{
+	(void)state;
+	report(partition, "bytes", 100);
+	owner = "b";
+	assert_int_equal(report(partition, "bytes", 900), 900);
 }
 
 static void bursts_are_averaged(void **state)
@@ -163,6 +199,9 @@ int main(void)
 		cmocka_unit_test_setup_teardown(noise_is_smoothed_and_a_step_is_followed, setup, teardown),
 		cmocka_unit_test_setup_teardown(an_aborted_copy_counts_until_reports_are_current, setup, teardown),
 		cmocka_unit_test_setup_teardown(earlier_growth_does_not_pass_for_a_copy, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_warm_up_does_not_count_but_a_lasting_load_does, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_restart_on_the_same_owner_begins_a_warm_up, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_warm_up_does_not_hide_a_size, setup, teardown),
 		cmocka_unit_test_setup_teardown(bursts_are_averaged, setup, teardown),
 		cmocka_unit_test_setup_teardown(sizes_are_not_smoothed_and_expired_rates_are_forgotten, setup,
 		                                teardown),

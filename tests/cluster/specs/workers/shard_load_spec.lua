@@ -18,6 +18,7 @@ local function report(fleet, cpu_of)
 end
 
 -- Returns a function that sends more reports, and returns whether the rebalance would then move a shard.
+-- Also returns the fleet.
 local function start(c)
 	local fleet = Fleet.build(c, Fleet.jobs(24))
 	local node, sh = fleet.node, fleet.sh
@@ -32,7 +33,7 @@ local function start(c)
 		for _ = 1, rounds do report(fleet, cpu_of) end
 		local plan = sh:ok("veena policy try rebalance --no-check")
 		return plan:find("jobs/%d") ~= nil, plan
-	end
+	end, fleet
 end
 
 describe("the balance by CPU", function()
@@ -49,4 +50,32 @@ describe("the balance by CPU", function()
 			end))
 		end)
 	end
+
+	local function hot_on(number)
+		return function(worker) return worker == number and 1 or 0.1 end
+	end
+
+	harness.case("ignores the warm-up of shards that have restarted on their worker", CLUSTER, function(c)
+		local would_move, fleet = start(c)
+		assert.is_false(would_move(60, hot_on(nil)))
+		fleet.workers[1]:report("starting")
+		fleet.workers[1]:report("running")
+		assert.is_false(would_move(10, hot_on(1)))
+		assert.is_true(would_move(10, hot_on(2)))
+	end)
+
+	harness.case("ignores the warm-up of shards that have moved", CLUSTER, function(c)
+		local would_move, fleet = start(c)
+		assert.is_false(would_move(60, hot_on(nil)))
+		local first = fleet.workers[1]
+		local second = fleet.workers[2]
+		local moved = first.shards[1].partition
+		fleet.sh:ok(("veena moves set jobs/%d %s"):format(second.shards[1].partition, first.id))
+		fleet.sh:ok(("veena moves set jobs/%d %s"):format(moved, second.id))
+		fleet:wait("the shards have moved", function() return second.running["jobs/" .. moved] end)
+		fleet:wait("even", 24)
+		assert.is_false(would_move(10, function(worker, shard)
+			return fleet.workers[worker].shards[shard].partition == moved and 0.5 or 0.1
+		end))
+	end)
 end)

@@ -109,14 +109,14 @@ end
 
 ---Stored policies recognise the second half of an exchange by these words.
 ---@type fun(p: engine.Partition): string
-local function describe_second_half(p)
+function changes.describe_second_half(p)
   return ("in exchange for %s/%d"):format(p.topic, p.partition)
 end
 
 ---Plans the move, and that of `back` in the other direction.
 ---@type fun(plan: engine.Plan, move: engine.Move, back: engine.Partition)
 function changes.exchange(plan, move, back)
-  local reverse = { p = back, from = move.to, to = move.from, reason = describe_second_half(move.p) }
+  local reverse = { p = back, from = move.to, to = move.from, reason = changes.describe_second_half(move.p) }
   changes.admit(plan, { cause = plan.cause, moves = { move, reverse } })
 end
 
@@ -133,7 +133,7 @@ end
 function changes.exchange_leaders(plan, p, back, reason)
   local from = p.leader
   changes.transfer(plan, p, back.leader, reason)
-  changes.transfer(plan, back, from, describe_second_half(p))
+  changes.transfer(plan, back, from, changes.describe_second_half(p))
 end
 
 ---Aborts a move in flight, if only that lets `move` start in the next pass. Returns true if it has done so.

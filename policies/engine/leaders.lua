@@ -6,6 +6,7 @@
 local budget = require "engine.budget"
 local changes = require "engine.changes"
 local fleet = require "engine.fleet"
+local links = require "engine.links"
 local model = require "engine.model"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
@@ -14,12 +15,6 @@ local slots = require "engine.slots"
 local successor = require "engine.successor"
 
 local leaders = {}
-
----The partitions that one member leads and another one follows, as a flat list of topics and numbers.
----@class engine.Link
----@field [integer] any
----@field leader engine.Member
----@field tried integer how many of them are known to be fixed
 
 ---The search for even counts in one pass.
 ---@class engine.LeaderSearch
@@ -43,50 +38,13 @@ local function why_fixed(plan, p, to)
   return successor.why_fixed(p) or successor.objection(plan, p, to)
 end
 
----@type fun(plan: engine.Plan, m: engine.Member, entries: engine.Holding[]): engine.Link[]
-local function read_links(plan, m, entries)
-  local by_id = { [m.id] = {} }
-  local links = {}
-  local count = 0
-  for k = 1, #entries do
-    local entry = entries[k]
-    local owners = entry.owners
-    for i = 1, entry.replicated and #entry or 0 do
-      local link = by_id[owners[i]]
-      if not link then
-        local leader = plan.by_id[owners[i]]
-        link = { leader = leader, tried = 0 }
-        by_id[owners[i]] = link
-        if leader and leader.eligible and leader.pool == m.pool then
-          links[#links + 1] = link
-        end
-      end
-      local size = #link
-      link[size + 1] = entry.topic
-      link[size + 2] = entry[i]
-    end
-    count = count + #entry
-  end
-  charge(plan.budget, 25 * count)
-  return links
-end
-
----Lists the members that lead partitions of which `m` has a replica.
----@type fun(plan: engine.Plan, m: engine.Member): engine.Link[]
-local function list_links(plan, m)
-  local holdings = model.holdings(plan, m)
-  holdings.links = holdings.links or read_links(plan, m, holdings.entries)
-  charge(plan.budget, 40 * #holdings.links)
-  return holdings.links
-end
-
----Returns a partition of the link whose leadership can move. A prime stride spreads the choices over the topics.
+---Returns a partition of the link whose leadership can move.
 ---@type fun(plan: engine.Plan, state: engine.LeaderSearch, link: engine.Link, to: engine.Member): engine.Partition?
 local function find_partition(plan, state, link, to)
   local count = #link // 2
   local start = count > 8 and plan.seed or 0
   while link.tried < count and plan.budget.work > 0 do
-    local at = (start + link.tried * 1000003) % count
+    local at = (start + link.tried * links.STRIDE) % count
     local p = model.partition(plan, link[2 * at + 1], link[2 * at + 2])
     local obstacle = why_fixed(plan, p, to)
     if not obstacle then
@@ -103,14 +61,14 @@ end
 ---Returns the link of `m` with the most loaded leader that can spare a leadership for `to`.
 ---@type fun(plan: engine.Plan, state: engine.LeaderSearch, m: engine.Member, to: engine.Member): engine.Link?
 local function find_best_link(plan, state, m, to)
-  local links = list_links(plan, m)
+  local list = links.list(plan, m)
   local best_level = -math.huge
   local best
-  for i = 1, #links do
-    local from = links[i].leader
+  for i = 1, #list do
+    local from = list[i].leader
     local level = from.leads / from.weight
-    if level > best_level and fleet.narrows(from, to, "leads") and find_partition(plan, state, links[i], m) then
-      best = links[i]
+    if level > best_level and fleet.narrows(from, to, "leads") and find_partition(plan, state, list[i], m) then
+      best = list[i]
       best_level = level
     end
   end
@@ -135,7 +93,7 @@ local function find_chain(plan, state, to)
     if not best and (plan.budget.work <= 0 or plan.slots.moving > 0 or state.has_direct and plan.slices > 1) then
       break
     end
-    for _, link in ipairs(best and { best } or list_links(plan, m)) do
+    for _, link in ipairs(best and { best } or links.list(plan, m)) do
       local p = (best or not seen[link.leader]) and find_partition(plan, state, link, m)
       if p then
         seen[link.leader] = true
@@ -281,6 +239,22 @@ local function restore_preferred(plan, p)
   end
 end
 
+---Moves and other transfers change who leads each topic, and so does a member that comes back. So this waits for them.
+---@type fun(plan: engine.Plan)
+local function spread_topics(plan)
+  if not plan.survey.skewed_leaders[1] or plan.intents[1] or plan.slots.moving > 0 then
+    return
+  end
+  local pools = {}
+  for pool in search.rotate(plan, plan.pools) do
+    local _, is_restarting = find_share(plan, pool)
+    if not is_restarting then
+      table.insert(pools, pool)
+    end
+  end
+  require("engine.topic_leaders").spread(plan, pools)
+end
+
 ---@type engine.Search
 local function balance_leaders(plan)
   for _, m in ipairs(plan.members) do
@@ -300,6 +274,7 @@ local function balance_leaders(plan)
   for pool in search.rotate(plan, plan.pools) do
     search.each_slice_while_open(plan, function() return even_out(plan, state, pool) end)
   end
+  spread_topics(plan)
 end
 
 ---@type fun(plan: engine.Plan, goal: engine.Goal)

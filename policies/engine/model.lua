@@ -30,7 +30,7 @@ local model = {}
 ---@field lightest? engine.LightPartition[] for pick.lua
 ---@field last_searches? table<engine.Member, engine.LastSearch> for pick.lua, by the receiving member
 ---@field size_gaps? table<string, { tiny: number, huge: number }> for load.lua, by the field of the sum
----@field links? engine.Link[] for leaders.lua
+---@field links? engine.Link[] for links.lua
 
 ---The numbers of a member's partitions in one topic.
 ---@class engine.Holding
@@ -122,7 +122,8 @@ function model.totals(plan)
     local options = plan.options
     local needs_history = plan.has_load or plan.has_allowed or plan.has_hooks or options.leaders == "preferred"
     plan.totals = plan.cluster:survey(plan.members,
-      { metric = options.metric, shared = plan.is_audit, pool_label = options.pool_tag, history = needs_history })
+      { metric = options.metric, shared = plan.is_audit, pool_label = options.pool_tag, history = needs_history,
+        leaders = plan.role == "plan" })
   end
   return plan.totals
 end

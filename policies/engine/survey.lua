@@ -25,6 +25,7 @@ local survey = {}
 ---@field shared engine.Sample
 ---@field misplaced engine.Sample
 ---@field displaced engine.Sample
+---@field skewed_leaders engine.Sample
 ---@field skewed { topic: string, from: string, to: string }[]
 
 ---@class engine.Sample

@@ -15,22 +15,56 @@ local FALSE_EXCHANGES = {
 	["failing hooks, seed 28001"] = "failing hooks, seed 28001, pass 10 rebalance",
 	["released goal, urgent true, seed 29009"] = "released goal, urgent true, seed 29009, pass 6 rebalance",
 }
+-- In these groups of workers, 0.6.0 plans a change that the core's pacing would break up.
+local BROKEN_BY_PACING = { 2, 3, 4, 7, 11, 12, 15, 22, 25, 27, 28, 30, 32, 43, 45, 51, 52, 55, 58, 60, 61, 63, 66, 68, 70,
+	73, 76, 78, 81, 82, 87, 89, 92, 95, 96 }
+-- 0.6.0 leaves the leaders of a topic skewed. A run parts at the first pass that spreads them, if 0.6.0 plans nothing.
+local SPREADS_LEADERS = "reason=%S+ leads %d+ of "
 
--- Returns the decisions of one part of plans/trace.lua, each with its `instructions` and its `text`.
+-- Returns the decisions of one part of plans/trace.lua, each with its `instructions`, its `text`, its `name` and its `run`.
 local function trace(program, part)
 	local decisions = {}
 	local output = release.run("%s run tests/compat/plans/trace.lua %s %s %d", program, release.tree, part, SEEDS)
-	local parted_run
 	for instructions, text in output:gmatch("(%d+) ([^\n]*)") do
-		local run = text:match("^.-seed %d+")
-		if FALSE_EXCHANGES[run] == text:match("^[^:]*") then
-			parted_run = run
-		end
-		if run ~= parted_run then
-			table.insert(decisions, { instructions = tonumber(instructions), text = text })
-		end
+		table.insert(decisions, { instructions = tonumber(instructions), text = text, name = text:match("^[^:]*"),
+			run = text:match("^.-seed %d+") })
 	end
 	return decisions
+end
+
+-- Returns the names of the decisions from which their runs differ on purpose, as a set.
+local function find_partings(old, new)
+	local is_parting = {}
+	for _, name in pairs(FALSE_EXCHANGES) do
+		is_parting[name] = true
+	end
+	for _, seed in ipairs(BROKEN_BY_PACING) do
+		is_parting[("workers' seed %d, pass 1 rebalance"):format(seed)] = true
+	end
+	local is_idle = {}
+	for _, decision in ipairs(old) do
+		is_idle[decision.name] = not decision.text:find("topic=")
+	end
+	for _, decision in ipairs(new) do
+		if decision.text:find(SPREADS_LEADERS) and is_idle[decision.name] then
+			is_parting[decision.name] = true
+		end
+	end
+	return is_parting
+end
+
+local function drop_parted(decisions, is_parting)
+	local kept = {}
+	local parted_run
+	for _, decision in ipairs(decisions) do
+		if is_parting[decision.name] then
+			parted_run = decision.run
+		end
+		if decision.run ~= parted_run then
+			table.insert(kept, decision)
+		end
+	end
+	return kept
 end
 
 describe("the decisions of 0.6.0", function()
@@ -39,6 +73,9 @@ describe("the decisions of 0.6.0", function()
 	for _, part in ipairs(release.version == "0.6.0" and PARTS or {}) do
 		it("are made again, within their budget: " .. part, function()
 			local old, new = trace(release.veena, part), trace(VEENA, part)
+			local is_parting = find_partings(old, new)
+			old = drop_parted(old, is_parting)
+			new = drop_parted(new, is_parting)
 			assert(#old >= SEEDS)
 			for i, decision in ipairs(old) do
 				assert.equal(decision.text, new[i] and new[i].text)

@@ -7,12 +7,14 @@
 
 #define SKEW 3         /* the smallest difference in one topic's replicas that is reported */
 #define SKEW_RATIO 1.5 /* and the smallest multiple of a member's share */
+#define ROUNDING 1e-9  /* the error of a share that is computed from weights */
 
 /* A member, and its part of the current topic. */
 struct tally {
 	struct survey_member row;
 	struct survey_holding held;
 	uint32_t in_topic, position; /* in the summary's holdings, if it is in the topic */
+	uint32_t leads;              /* scratch of find_skewed_leaders */
 };
 
 struct site {
@@ -29,6 +31,7 @@ struct summarizer {
 	size_t table_mask;
 	struct site *sites;
 	uint32_t *pool_sites;
+	double *pool_weights;
 	/* the current topic */
 	struct arena arena;
 	struct topic_summary *summary;
@@ -284,6 +287,56 @@ static void find_skew(struct summarizer *s, const struct fsm_topic *t)
 		add_finding(s, worst);
 }
 
+/* Returns NULL if the partition has no leader, or if the query does not have that member. */
+static struct tally *find_leader(const struct summarizer *s, const struct fsm_topic *t, uint32_t p)
+{
+	struct fsm_owner o;
+	fsm_topic_owner(t, p, &o);
+	struct tally *m = *find_slot(s, o.owner, fsm_hash(o.owner));
+	return m && m->in_topic > 0 ? m : NULL;
+}
+
+static bool leads_too_many(const struct summarizer *s, const struct fsm_topic *t, const struct tally *m)
+{
+	if (!(m->row.weight > 0))
+		return false;
+	const double share = t->partition_count * m->row.weight / s->pool_weights[m->row.pool];
+	return m->leads > SKEW_RATIO * share + ROUNDING && m->leads + ROUNDING >= share + (SKEW - 1);
+}
+
+/* `holders` is the partition's part of the summary's list of that name. */
+static bool has_better_leader(const struct summarizer *s, const struct tally *leader, const uint32_t *holders)
+{
+	for (uint32_t i = 1; i <= holders[0]; i++) {
+		const struct tally *m = s->holders[holders[i]];
+		if ((m->leads + 1) * leader->row.weight < leader->leads * m->row.weight)
+			return true;
+	}
+	return false;
+}
+
+/* Finds the partitions whose leader leads well above its share of the topic, and that have a follower which leads
+ * fewer. */
+static void find_skewed_leaders(struct summarizer *s, const struct fsm_topic *t)
+{
+	bool is_skewed = false;
+	for (uint32_t i = 0; i < s->summary->holding_count; i++)
+		s->holders[i]->leads = 0;
+	for (uint32_t p = 0; p < t->partition_count; p++) {
+		struct tally *leader = find_leader(s, t, p);
+		if (leader) {
+			leader->leads++;
+			is_skewed |= leads_too_many(s, t, leader);
+		}
+	}
+	const uint32_t *holders = (const void *)s->positions.data;
+	for (uint32_t p = 0; is_skewed && p < t->partition_count; p++, holders += holders[0] + 1) {
+		const struct tally *leader = find_leader(s, t, p);
+		if (leader && leads_too_many(s, t, leader) && has_better_leader(s, leader, holders))
+			add_finding(s, (struct survey_finding){ SURVEY_SKEWED_LEADER, .partition = p });
+	}
+}
+
 static int count_topic(struct summarizer *s, const struct fsm_topic *t)
 {
 	const struct str label = s->query->label;
@@ -300,6 +353,8 @@ static int count_topic(struct summarizer *s, const struct fsm_topic *t)
 		rc = count_partition(s, t, p);
 	if (rc == 0 && s->peak)
 		find_skew(s, t);
+	if (rc == 0 && s->peak && t->replicated)
+		find_skewed_leaders(s, t);
 	return rc;
 }
 
@@ -382,6 +437,9 @@ struct summarizer *summarizer_new(const struct cluster_view *v, const struct sur
 		*find_slot(s, q->members[i].id, fsm_hash(q->members[i].id)) = &s->members[i];
 	}
 	count_pool_sites(s, q->pool_count);
+	s->pool_weights = arena_zalloc(v->scratch, (q->pool_count + 1) * sizeof(*s->pool_weights));
+	for (size_t i = 0; i < q->count; i++)
+		s->pool_weights[q->members[i].pool] += q->members[i].weight;
 	return s;
 }
 

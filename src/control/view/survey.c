@@ -389,6 +389,13 @@ static void take_sample(const struct cluster_view *v, const struct survey_cache 
 	qsort(sample->items, count, sizeof(*sample->items), compare_items);
 }
 
+static bool is_listed(const struct survey_query *q, enum survey_kind kind)
+{
+	if (kind == SURVEY_SHARED)
+		return q->with_shared;
+	return kind != SURVEY_SKEWED_LEADER || q->with_leaders;
+}
+
 int survey_run(const struct cluster_view *v, const struct survey_query *q, struct survey_result *out)
 {
 	struct survey_cache temporary = { 0 };
@@ -404,7 +411,7 @@ int survey_run(const struct cluster_view *v, const struct survey_query *q, struc
 		/* The index of an idle cluster stands still, and the sample must still change. */
 		rand_seed(&rand, v->index + (uint64_t)(int64_t)v->now_s);
 		for (enum survey_kind kind = 0; kind < SURVEY_KINDS; kind++)
-			if (out->found[kind].total > 0 && (kind != SURVEY_SHARED || q->with_shared))
+			if (out->found[kind].total > 0 && is_listed(q, kind))
 				take_sample(v, u.cache, kind, &rand, &out->found[kind]);
 	}
 	if (rc != 0 || !v->surveys)

@@ -22,6 +22,7 @@ enum survey_kind {
 	SURVEY_DISPLACED,
 	SURVEY_SKEWED,
 	SURVEY_SHARED,
+	SURVEY_SKEWED_LEADER,
 	SURVEY_KINDS
 };
 
@@ -44,6 +45,7 @@ struct survey_query {
 	struct str metric, label;
 	bool with_history;
 	bool with_shared; /* List the partitions with two replicas in a site; they are always counted. */
+	bool with_leaders; /* the same for SURVEY_SKEWED_LEADER */
 	const struct survey_member *members;
 	size_t count;
 	uint32_t site_count, pool_count;

@@ -110,8 +110,8 @@ static LUA_JUMPS void push_holding(lua_State *L, const struct survey_query *q, c
 
 int view_survey(lua_State *L)
 {
-	static const char *const names[SURVEY_KINDS] = { "crowded",   "misplaced", "lacking",
-		                                         "displaced", "skewed",    "shared" };
+	static const char *const names[SURVEY_KINDS] = { "crowded", "misplaced", "lacking",       "displaced",
+		                                         "skewed",  "shared",    "skewed_leaders" };
 	const struct cluster_view *v = cluster_view_check(L);
 	struct survey_query q;
 	struct survey_result r;
@@ -125,7 +125,9 @@ int view_survey(lua_State *L)
 	q.with_history = lua_toboolean(L, -1);
 	push_field(L, ARG_OPTIONS, "shared");
 	q.with_shared = lua_toboolean(L, -1);
-	lua_pop(L, 2);
+	push_field(L, ARG_OPTIONS, "leaders");
+	q.with_leaders = lua_toboolean(L, -1);
+	lua_pop(L, 3);
 	read_members(L, v, &q);
 	const uint64_t began_ns = cpu_time_thread_ns();
 	view_check_read(L, survey_run(v, &q, &r));
@@ -141,6 +143,8 @@ int view_survey(lua_State *L)
 	lua_setfield(L, -2, "mean_bytes");
 	lua_set_integer(L, "moved_at", r.moved_at);
 	for (size_t kind = 0; kind < SURVEY_KINDS; kind++) {
+		if (kind == SURVEY_SKEWED_LEADER && !q.with_leaders)
+			continue;
 		push_sample(L, &q, &r.found[kind]);
 		lua_setfield(L, -2, names[kind]);
 	}

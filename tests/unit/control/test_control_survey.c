@@ -24,7 +24,7 @@ static void assert_same_sample(const struct survey_sample *a, const struct surve
 /* Returns the number of partitions that the survey with the cache has read. */
 static uint64_t compare_surveys(void)
 {
-	const struct survey_query q = { S("bytes"), S("pool"), true, true, members, MEMBERS, 3, 1 };
+	const struct survey_query q = { S("bytes"), S("pool"), true, true, true, members, MEMBERS, 3, 1 };
 	struct arena arena = { 0 };
 	struct cluster_view v = {
 		.txn = look(), .reports = reports, .reports_ms = (int64_t)now, .scratch = &arena, .index = world.index
@@ -124,7 +124,7 @@ static void report_all(double bytes)
 /* Returns the partitions that it read. Also checks that the slices of a member's topics add up to its partitions. */
 static uint64_t survey_many(double *load_of_a)
 {
-	const struct survey_query q = { S("bytes"), S(""), false, false, members, MEMBERS, 3, 1 };
+	const struct survey_query q = { S("bytes"), S(""), false, false, false, members, MEMBERS, 3, 1 };
 	struct arena arena = { 0 };
 	const struct cluster_view v = { .txn = look(),
 		                        .index = world.index,

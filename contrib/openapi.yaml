@@ -836,7 +836,7 @@ paths:
       parameters:
         - name: detail
           in: query
-          description: "Explain how to unblock each blocked move"
+          description: "Add the causes, the queue, and how to unblock each blocked move"
           schema: { type: boolean }
         - name: limit
           in: query
@@ -4607,6 +4607,9 @@ components:
           type: array
           description: "The rules of the layout that it breaks"
           items: { $ref: "#/components/schemas/violation" }
+        waiting_move:
+          allOf: [{ $ref: "#/components/schemas/waiting_move" }]
+          description: "The move that the rebalance wants for it and has not started"
       required: [partition, state, code, reason, next]
     fault:
       type: object
@@ -5418,6 +5421,9 @@ components:
       type: object
       properties:
         blocked: { type: string, description: "Why the move cannot go on, such as target_dead or stalled" }
+        cause:
+          type: string
+          description: "With detail=true, why it was started, such as repair, drain or operator; absent if that is unknown"
         from: { type: string, description: "The member that gives up its replica" }
         from_status: { type: string, description: "The status of the member in from, such as alive or dead" }
         idle_s: { type: integer, description: "For how long the move has made no progress", format: int64, minimum: 0 }
@@ -5454,6 +5460,9 @@ components:
         more: { type: boolean, description: "Present if further moves remain" }
         moves: { type: array, description: "The moves of this page", items: { $ref: "#/components/schemas/move" } }
         next_page_token: { type: string, description: "The page_token of the next page; absent after the last" }
+        queue:
+          allOf: [{ $ref: "#/components/schemas/move_queue" }]
+          description: "With detail=true, the repairs and drains that have yet to start"
       required: [moves]
     move_progress:
       type: object
@@ -5465,6 +5474,38 @@ components:
         topic_id: { type: string, description: "Fail unless the topic has this id" }
         total_bytes: { type: integer, format: int64, minimum: 0 }
       required: [topic_id, move_id, phase]
+    move_queue:
+      type: object
+      properties:
+        drain_bytes:
+          type: integer
+          description: "Their size, as far as brokers report it"
+          format: int64
+          minimum: 0
+        drains:
+          type: integer
+          description: "The replicas and shards that wait to leave a draining member"
+          format: int64
+          minimum: 0
+        message: { type: string, description: "The same in words" }
+        repair_bytes:
+          type: integer
+          description: "Their size, as far as brokers report it"
+          format: int64
+          minimum: 0
+        repairs: { type: integer, description: "The replicas that wait for a repair", format: int64, minimum: 0 }
+        rules:
+          type: array
+          description: "The rules of the rebalance policy that hold back moves"
+          items: { $ref: "#/components/schemas/rule_hold" }
+        time_left_s:
+          type: integer
+          description: "When the repairs and drains will be done at the recent pace; absent if that is unknown"
+          format: int64
+          minimum: 0
+        unknown:
+          type: string
+          description: "Why the queue is unknown: paused, max_moves, not_leader or not_reported. It then has no numbers"
     move_set:
       type: object
       additionalProperties: false
@@ -6425,6 +6466,18 @@ components:
         - { $ref: "#/components/schemas/routes_change" }
         - { $ref: "#/components/schemas/progress_event" }
         - { $ref: "#/components/schemas/error_event" }
+    rule_hold:
+      type: object
+      properties:
+        name: { type: string, description: "The rule's name" }
+        cause: { type: string, description: "The cause of those moves" }
+        count:
+          type: integer
+          description: "How many of them the rule held back in the last pass"
+          format: int64
+          minimum: 0
+        message: { type: string, description: "The same in words, with one partition and the rule's own reason" }
+      required: [name, count, message]
     scenario:
       type: object
       properties:
@@ -7339,6 +7392,14 @@ components:
         goal: { type: string, description: "The rule's name" }
         message: { type: string, description: "How the partition breaks it" }
       required: [goal, message]
+    waiting_move:
+      type: object
+      properties:
+        cause: { type: string, description: "Why the partition is to move, such as repair or drain" }
+        code: { type: string, description: "A stable name for what holds the move back, such as queued or rule" }
+        reason: { type: string, description: "What holds the move back, in words" }
+        rule: { type: string, description: "The name of that rule" }
+      required: [code, reason]
     watch_event:
       anyOf:
         - { $ref: "#/components/schemas/topic_event" }

@@ -65,7 +65,8 @@ describe("the cause of a move", function()
 
   it("can be described, also with the assignments of another cluster", function()
     local c = cluster{ assignments = {
-      { topic = "r", partition = 0, replicas = { "a", "b", { id = "c", coming = true, cause = "pool" } }, leader = "a" },
+      { topic = "r", partition = 0, leader = "a",
+        replicas = { "a", "b", { id = "c", coming = true, cause = "pool" } } },
       { topic = "s", partition = 0, leader = "a", target_id = "b", move_cause = "balance" },
     } }
     c = cluster{ assignments = { c:assignment("r", 0), c:assignment("s", 0) } }

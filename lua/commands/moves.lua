@@ -26,14 +26,69 @@ local function format_progress(p)
   return p and p.phase
 end
 
+---@param count integer
+---@param noun string
+---@param bytes integer 0 if brokers report no sizes
+---@return string
+local function format_backlog(count, noun, bytes)
+  local text = ("%d %s"):format(count, noun)
+  if count ~= 1 then
+    text = text .. "s"
+  end
+  if bytes > 0 then
+    text = ("%s (%s)"):format(text, format_bytes(bytes))
+  end
+  return text
+end
+
+---@class veena.MoveQueue
+---@field unknown? string a code; if it is set, the only other field is `message`
+---@field message? string
+---@field repairs integer
+---@field repair_bytes integer
+---@field drains integer
+---@field drain_bytes integer
+---@field time_left_s? integer
+---@field rules { message: string }[]
+
+---@param queue veena.MoveQueue
+local function show_queue(queue)
+  if queue.unknown then
+    output.facts{ { "waiting", "unknown: " .. queue.message } }
+    return
+  end
+  local repairs = format_backlog(queue.repairs, "repair", queue.repair_bytes)
+  local drains = format_backlog(queue.drains, "drain move", queue.drain_bytes)
+  local facts = { { "waiting", ("%s, %s"):format(repairs, drains) } }
+  if not queue.time_left_s then
+    table.insert(facts, { "time left", "unknown: no recent progress to estimate from" })
+  elseif queue.time_left_s > 0 then
+    table.insert(facts, { "time left", ("about %s, at the recent pace"):format(output.age_s(queue.time_left_s)) })
+  end
+  for _, rule in ipairs(queue.rules) do
+    table.insert(facts, { "held", rule.message })
+  end
+  output.facts(facts)
+end
+
 local function show_moves(body)
+  local titles = { "PARTITION", "FROM", "", "TO", "", "PROGRESS", "BLOCKED", "KIND", "SIZE", "IDLE" }
+  local spare = { 9, 10 }
   local rows = {}
   for i, m in ipairs(body.moves) do
     local size = m.progress and m.progress.total_bytes > 0 and format_bytes(m.progress.total_bytes) or nil
     rows[i] = { m.topic .. "/" .. m.partition, m.from, m.from_status, m.to, m.to_status, format_progress(m.progress),
       m.blocked, m.kind or "owner", size, m.idle_s and output.age_s(m.idle_s) }
   end
-  output.table({ "PARTITION", "FROM", "", "TO", "", "PROGRESS", "BLOCKED", "KIND", "SIZE", "IDLE" }, rows, { 9, 10 })
+  -- Scripts read the piped table, so only a terminal gets the causes and the queue.
+  if output.is_for_terminal() then
+    table.insert(titles, "CAUSE")
+    spare = { 8, 9, 10 }
+    for i, m in ipairs(body.moves) do
+      rows[i][#titles] = m.cause or "unknown"
+    end
+  end
+  output.table(titles, rows, spare)
   for _, m in ipairs(body.moves) do
     if m.way_out then
       print(("%s/%d: %s"):format(m.topic, m.partition, m.way_out))
@@ -41,6 +96,10 @@ local function show_moves(body)
   end
   if body.more then
     print(("showing the first %d moves"):format(#body.moves))
+  end
+  if body.queue and output.is_for_terminal() then -- A leader older than 0.7.0 sends none.
+    print()
+    show_queue(body.queue)
   end
 end
 

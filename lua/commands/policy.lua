@@ -110,6 +110,15 @@ local function describe_blocker(blocker, condition)
   return ("%s (%s)"):format(blocker.member, condition and condition.state or blocker.status)
 end
 
+---@param wait { cause: string?, reason: string }
+---@return string
+local function describe_wait(wait)
+  if wait.cause then
+    return ("waiting (%s): %s"):format(wait.cause, wait.reason)
+  end
+  return "waiting: " .. wait.reason
+end
+
 -- Partitions of which the same is said are said once: a topic has many, and few stories.
 local function show_why(topic)
   return function(body)
@@ -125,6 +134,9 @@ local function show_why(topic)
       }
       if p.records_lost_on and p.code ~= "records_lost" then
         facts[#facts + 1] = { "loss", ("the only complete replica, on %s, has lost records"):format(p.records_lost_on) }
+      end
+      if p.waiting_move then
+        table.insert(facts, { "move", describe_wait(p.waiting_move) })
       end
       for _, v in ipairs(p.violations or {}) do
         facts[#facts + 1] = { "breaks", ("%s: %s"):format(v.goal, v.message) }

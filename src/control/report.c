@@ -5,6 +5,7 @@
 #include "base/prom.h"
 #include "codec/utf8.h"
 #include "control/control_internal.h"
+#include "control/controllers/backlog.h"
 
 _Static_assert(POLICY_FAULTS_MAX <= SVC_POLICY_FAULTS_MAX, "every fault is shown");
 
@@ -107,6 +108,11 @@ static void copy_violations(void *arg, struct str topic, struct violations *out)
 		line += len;
 	}
 	pthread_mutex_unlock(&shared->violations.lock);
+}
+
+static bool copy_queue(void *arg, struct str topic, struct arena *arena, struct svc_queue *out)
+{
+	return backlog_copy_published(&((struct control *)arg)->shared, topic, arena, out);
 }
 
 static void put_violations(struct buf *out, void *arg)
@@ -246,6 +252,7 @@ void report_register(struct control *c)
 	    .has_file = has_file,
 	    .placement_defaults = policy_defaults_copy,
 	    .violations = copy_violations,
+	    .queue = copy_queue,
 	    .put_sandbox = put_sandbox,
 	    .admitted_finished = on_admitted_finished,
 	    .placed = on_placed,

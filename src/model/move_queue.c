@@ -29,3 +29,45 @@ struct move_queue *move_queue_copy(const struct move_queue *queue, struct arena 
 	}
 	return copy;
 }
+
+static void add_hold(struct move_queue *sum, const struct move_hold *hold)
+{
+	for (struct move_hold *known = sum->holds; known < sum->holds + sum->hold_count; known++) {
+		if (known->cause == hold->cause && str_eq(known->rule, hold->rule)) {
+			known->count += hold->count;
+			return;
+		}
+	}
+	if (sum->hold_count < MOVE_QUEUE_LIST_MAX)
+		sum->holds[sum->hold_count++] = *hold;
+}
+
+struct move_queue move_queue_merge(const struct move_queue *parts, size_t count, struct arena *a)
+{
+	size_t sources = 0;
+	size_t waits = 0;
+	size_t holds = 0;
+	for (const struct move_queue *part = parts; part < parts + count; part++) {
+		sources += part->source_count;
+		waits += part->wait_count;
+		holds += part->hold_count;
+	}
+	struct move_queue sum = {
+		.sources = arena_alloc(a, (sources + 1) * sizeof(*sum.sources)),
+		.waits = arena_alloc(a, (waits + 1) * sizeof(*sum.waits)),
+		.holds = arena_alloc(a, (holds + 1) * sizeof(*sum.holds)),
+	};
+	for (const struct move_queue *part = parts; part < parts + count; part++) {
+		sum.backlog.repairs += part->backlog.repairs;
+		sum.backlog.repair_bytes += part->backlog.repair_bytes;
+		sum.backlog.drains += part->backlog.drains;
+		sum.backlog.drain_bytes += part->backlog.drain_bytes;
+		for (size_t i = 0; i < part->source_count; i++)
+			sum.sources[sum.source_count++] = part->sources[i];
+		for (size_t i = 0; i < part->wait_count; i++)
+			sum.waits[sum.wait_count++] = part->waits[i];
+		for (size_t i = 0; i < part->hold_count; i++)
+			add_hold(&sum, &part->holds[i]);
+	}
+	return sum;
+}

@@ -48,5 +48,7 @@ struct move_queue {
 };
 
 struct move_queue *move_queue_copy(const struct move_queue *queue, struct arena *a); /* NULL stays NULL */
+/* Adds up the queues of several passes, with one hold for each rule and cause. The texts are borrowed from them. */
+struct move_queue move_queue_merge(const struct move_queue *parts, size_t count, struct arena *a);
 
 #endif /* MODEL_MOVE_QUEUE_H */

@@ -70,6 +70,11 @@ void svc_control_violations(struct str topic, struct violations *out)
 		control.violations(control.arg, topic, out);
 }
 
+bool svc_control_queue(struct str topic, struct arena *arena, struct svc_queue *out)
+{
+	return control.queue && control.queue(control.arg, topic, arena, out);
+}
+
 void svc_control_put_sandbox(struct json_writer *w)
 {
 	if (control.put_sandbox)

@@ -18,6 +18,7 @@
 #include "base/bytes.h"
 #include "codec/json.h"
 #include "model/entry.h"
+#include "model/move_queue.h"
 #include "model/policies.h"
 #include "model/records.h"
 #include "model/violations.h"
@@ -221,6 +222,12 @@ struct svc_last_word {
 	bool is_intent;       /* it named this very thing; else the policy had nothing to do there */
 };
 
+/* What the last turn of the rebalance has left waiting. */
+struct svc_queue {
+	struct move_queue moves;
+	int64_t time_left_s; /* of the repairs and drains, including those in flight; negative if it is unknown */
+};
+
 /* Each is called on http threads. */
 enum svc_request_event { SVC_REQUEST_ARRIVED, SVC_REQUEST_SERVED, SVC_REQUEST_POSTPONED };
 
@@ -239,6 +246,7 @@ struct svc_control_hooks {
 	bool (*placement_defaults)(struct buf *out);
 	/* Fills in the result of the last audit. If `out->list` is set, the lines of `topic` are appended to it. */
 	void (*violations)(void *arg, struct str topic, struct violations *out);
+	bool (*queue)(void *arg, struct str topic, struct arena *arena, struct svc_queue *out);
 	void (*admitted_finished)(void *arg);                  /* an admitted write was applied or failed */
 	void (*put_sandbox)(void *arg, struct json_writer *w); /* members "globals" and "budgets" */
 	void (*decisions)(void *arg, const struct svc_decision_query *q, struct svc_list_cursor *cursor,
@@ -272,6 +280,9 @@ const char *svc_control_engine(enum policy_kind kind, const struct policy_versio
 bool svc_control_has_file(enum policy_kind kind);
 bool svc_control_placement_defaults(struct buf *out);
 void svc_control_violations(struct str topic, struct violations *out);
+/* Copies the queue into the arena, with the waits of `topic`. An empty topic gets neither waits nor sources. Returns
+ * false unless a recent pass of this leader has reported one. */
+bool svc_control_queue(struct str topic, struct arena *arena, struct svc_queue *out);
 void svc_control_admitted_finished(void);
 void svc_control_put_sandbox(struct json_writer *w);
 void svc_control_put_metrics(struct buf *out);

@@ -77,7 +77,8 @@ PARAM(bookkeeping, "bookkeeping", "Include heartbeats and reports; the default i
       .negate = true);
 PARAM(decision_partition, "partition", "Match this partition of the topic", NUMBER(partition), .max = INT32_MAX,
       .needs = "topic", .error = "partition must be a number and requires topic");
-PARAM(move_detail, "detail", "Explain how to unblock each blocked move", FLAG(detail), .bare = true);
+PARAM(move_detail, "detail", "Add the causes, the queue, and how to unblock each blocked move", FLAG(detail),
+      .bare = true);
 PARAM(nodes, "nodes", "Include each server's state; the default is true", FLAG(no_nodes), .negate = true);
 PARAM(policy_version, "version", "A pushed version, or 0 for the file or shipped policy", NUMBER(version),
       .max = INT64_MAX, .error = "version must be a number; 0 selects the file or built-in policy");

@@ -414,6 +414,29 @@ return {
 		moves = "The moves of this page",
 		more = "Present if further moves remain",
 		next_page_token = "The page_token of the next page; absent after the last",
+		queue = "With detail=true, the repairs and drains that have yet to start",
+	},
+	move_queue = {
+		unknown = "Why the queue is unknown: paused, max_moves, not_leader or not_reported. It then has no numbers",
+		message = "The same in words",
+		repairs = "The replicas that wait for a repair",
+		repair_bytes = "Their size, as far as brokers report it",
+		drains = "The replicas and shards that wait to leave a draining member",
+		drain_bytes = "Their size, as far as brokers report it",
+		time_left_s = "When the repairs and drains will be done at the recent pace; absent if that is unknown",
+		rules = "The rules of the rebalance policy that hold back moves",
+	},
+	rule_hold = {
+		name = "The rule's name",
+		cause = "The cause of those moves",
+		count = "How many of them the rule held back in the last pass",
+		message = "The same in words, with one partition and the rule's own reason",
+	},
+	waiting_move = {
+		cause = "Why the partition is to move, such as repair or drain",
+		code = "A stable name for what holds the move back, such as queued or rule",
+		rule = "The name of that rule",
+		reason = "What holds the move back, in words",
 	},
 	move = {
 		topic = "The topic's name",
@@ -431,6 +454,7 @@ return {
 		kind = "Whether a replica is replaced or added; absent for an unreplicated partition",
 		source = "The member from which a new replica copies",
 		idle_s = "For how long the move has made no progress",
+		cause = "With detail=true, why it was started, such as repair, drain or operator; absent if that is unknown",
 	},
 	copy_progress = {
 		phase = "Whether the target copies, the source has stopped its writes, or the partition is handed over",
@@ -473,6 +497,7 @@ return {
 		records_lost_on = "The member whose only complete replica has lost records",
 		last_change = "Who or what changed the assignment last",
 		violations = "The rules of the layout that it breaks",
+		waiting_move = "The move that the rebalance wants for it and has not started",
 	},
 	blocker = {
 		member = "The member's id",

@@ -58,10 +58,13 @@ return {
 	report_result = [[code? leader_epoch?:uint in_sync?:string[] changed?:bool min_isr_leo?:uint index?:uint
 		eligible?:string[] version?:uint min_in_sync?:int]],
 	move = [[topic topic_id partition:uint move_id:uint from to from_status to_status blocked? way_out? pinned?:bool
-		progress?:copy_progress kind?:(replace,add) source? idle_s?:uint]],
+		progress?:copy_progress kind?:(replace,add) source? idle_s?:uint cause?]],
 	copy_progress = [[phase:(copying,frozen,handover) copied_bytes:uint total_bytes:uint at:uint copied_records?:uint
 		total_records?:uint]],
-	move_list = "moves:move[] more?:bool next_page_token?",
+	move_list = "moves:move[] more?:bool next_page_token? queue?:move_queue",
+	move_queue = [[unknown? message? repairs?:uint repair_bytes?:uint drains?:uint drain_bytes?:uint time_left_s?:uint
+		rules?:rule_hold[] ]],
+	rule_hold = "name cause? count:uint message",
 	aborted_move = "move:move note",
 	topic_confirmation = "exists:bool confirmed:bool index:uint",
 	partition_confirmation = [[+topic_confirmation holds:bool as:string~ assignment?:assignment owner_status?:liveness
@@ -178,7 +181,8 @@ return {
 	partition_explanation = "topic_explanation",
 	explanation = [[partition:uint state since?:uint code reason blocked_by?:blocker decision_id? decision_kind? next
 		records_lost_on? last_change?:last_change violations?:violation[] condition?:condition
-		blocker_condition?:condition]],
+		blocker_condition?:condition waiting_move?:waiting_move]],
+	waiting_move = "cause? code rule? reason",
 	last_change = [[change at:uint index:uint message actor? policy?:policy_kind policy_version?:uint
 		layout_version?:uint goal?]],
 	violation = "goal message",

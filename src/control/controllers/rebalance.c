@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "control/calls/pacing.h"
+#include "control/controllers/backlog.h"
 #include "control/controllers/controllers.h"
 #include "control/view/view_scope.h"
 #include "fsm/members/members.h"
@@ -73,7 +74,7 @@ static bool has_valid_intent(const struct plan_result *plan)
 }
 
 /* `scope` is the one that the view shows, or NULL. */
-static void run_plan(struct passes *p, struct view_scope *scope)
+static void run_plan(struct passes *p, struct view_scope *scope, struct backlog_turn *queue)
 {
 	struct lane_view *lv = &p->lane.lv;
 	struct policy_set *ps = p->lane.policies;
@@ -100,6 +101,7 @@ static void run_plan(struct passes *p, struct view_scope *scope)
 			log_error("rebalance.state", "code=%s", err_name(rc));
 		return;
 	}
+	backlog_note_plan(p, queue, &plan);
 	if (scope) {
 		scope->is_settled = !has_failed && scope->moves == 0 && !has_valid_intent(&plan);
 		const size_t wanted = plan.count;
@@ -132,14 +134,16 @@ void rebalance_turn(struct passes *p)
 	if (lv->view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
 		return;
 	p->deferred_moves = 0;
+	struct backlog_turn queue = { 0 };
 	if (!p->has_only_workers)
-		run_plan(p, NULL);
+		run_plan(p, NULL, &queue);
 	const struct cluster_view brokers = lv->view;
 	struct view_scope *scopes = view_list_scopes(&brokers, STR_LIT(""), &lv->arena);
 	for (struct view_scope *s = scopes; s; s = s->next) {
 		view_enter_scope(&lv->view, s, &lv->arena);
-		run_plan(p, s);
+		run_plan(p, s, &queue);
 		lv->view = brokers;
 	}
+	backlog_publish(p, &queue);
 	workers_mark_spares(p, scopes);
 }

@@ -15,6 +15,7 @@ void lane_shared_init(struct lane_shared *c, const struct lane_host *host, void 
 	c->fsm = fsm;
 	pending_init(&c->pending);
 	pthread_mutex_init(&c->violations.lock, NULL);
+	pthread_mutex_init(&c->queue.lock, NULL);
 }
 
 void lane_shared_fini(struct lane_shared *c)
@@ -22,6 +23,8 @@ void lane_shared_fini(struct lane_shared *c)
 	pending_fini(&c->pending);
 	pthread_mutex_destroy(&c->violations.lock);
 	buf_fini(&c->violations.list);
+	pthread_mutex_destroy(&c->queue.lock);
+	arena_fini(&c->queue.arena);
 }
 
 void lane_init(struct lane *l, struct lane_shared *c, struct policy_set *policies)

@@ -62,6 +62,14 @@ struct lane_shared {
 		struct violations found; /* by the last complete audit; its own `list` is not valid */
 		struct buf list;
 	} violations;
+	struct {
+		pthread_mutex_t lock;
+		struct arena arena;
+		const struct move_queue *found; /* by the last turn of the rebalance; NULL if it reported none */
+		raft_term term;
+		uint64_t at_ms;      /* monotonic */
+		int64_t time_left_s; /* negative if it is unknown */
+	} queue;
 };
 
 /* The input of one decision: the state at one index, and the node's status. */

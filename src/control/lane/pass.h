@@ -7,6 +7,7 @@
 #include "control/calls/verdict.h"
 #include "control/lane/heartbeats.h"
 #include "control/lane/lane.h"
+#include "control/lane/move_pace.h"
 #include "fsm/partitions/move_list.h"
 #include "model/entry.h"
 
@@ -71,6 +72,7 @@ struct passes {
 	struct eviction_scan evictions;
 	struct supervisor supervisor;
 	struct audit_round audit;
+	struct move_pace pace;
 	struct fsm_lease fences;  /* those that are being timed, */
 	uint64_t fences_since_ms; /* and since when */
 	uint64_t next_expiry_ms;  /* The next end of a lease or of a broker's permitted silence. */

@@ -167,7 +167,7 @@ export function use(parts, query = {}, options = {}) {
 
 /**
  * @template T
- * @typedef {Resource<{rows: T[], next?: string}>} Page
+ * @typedef {Resource<{rows: T[], next?: string, body: any}>} Page `body` is the last response.
  */
 
 /**
@@ -182,12 +182,14 @@ export function usePage(parts, query, options = {}) {
     const rows = [];
     let next = query.page_token;
     let requests = 0;
+    let body;
     do {
       const { data } = await read(parts, { ...query, page_token: next, limit: PAGE_SIZE - rows.length }, options);
+      body = data;
       rows.push(...data[parts[parts.length - 1]]);
       next = data.next_page_token;
     } while (++requests < SCAN_REQUESTS_MAX && next && rows.length < PAGE_SIZE);
-    return { data: { rows, next }, pollMs: requests > 1 ? SLOW_POLL_MS : options.pollMs ?? POLL_MS };
+    return { data: { rows, next, body }, pollMs: requests > 1 ? SLOW_POLL_MS : options.pollMs ?? POLL_MS };
   });
 }
 

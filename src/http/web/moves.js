@@ -7,7 +7,8 @@ import { h } from "./dom.js";
 import { bytes, count, natural, percent, plural, words } from "./format.js";
 import { currentQuery } from "./route.js";
 import {
-  badge, bar, card, heading, inline, loaded, memberLink, muted, notice, pager, partitionLink, prose, table,
+  badge, bar, card, empty, facts, heading, inline, loaded, memberLink, muted, notice, pager, partitionLink, prose,
+  table,
 } from "./widgets.js";
 
 const IDLE_SHOWN_S = 10;
@@ -31,9 +32,36 @@ const moveTable = (rows) => table(rows, [
   { title: "Partition", style: "name", cell: partitionLink },
   { title: "From", style: "wide", cell: (move) => (move.kind === "add" ? muted("new replica") : memberLink(move.from)) },
   { title: "To", style: "target", cell: (move) => memberLink(move.to) },
+  { title: "Cause", cell: (move) => (move.cause ? words(move.cause) : muted("unknown")) },
   { title: "Progress", style: "text progress", cell: moveProgress },
   { title: "", style: "action", cell: (move) => actionButton(abortMove(move)) },
 ], "No moves in flight");
+
+/** @param {number} moves @param {number} size 0 if brokers report none */
+const backlog = (moves, size) => (size ? `${count(moves)} (${bytes(size)})` : count(moves));
+
+/** @param {number} [seconds] */
+function timeLeft(seconds) {
+  if (seconds === undefined) return muted("Unknown: no recent progress");
+  if (seconds === 0) return undefined;
+  if (seconds < 100) return `About ${plural(seconds, "second")}`;
+  if (seconds < 6000) return `About ${plural(Math.round(seconds / 60), "minute")}`;
+  return `About ${plural(Math.round(seconds / 3600), "hour")}`;
+}
+
+/** @param {Api.Queue} queue */
+function queueFacts(queue) {
+  if (queue.unknown) return empty(`Unknown: ${queue.message}`);
+  return [
+    facts({
+      "Waiting repairs": backlog(queue.repairs, queue.repair_bytes),
+      "Waiting drain moves": backlog(queue.drains, queue.drain_bytes),
+      "Time left": timeLeft(queue.time_left_s),
+    }),
+    queue.rules.map(({ cause, message }) =>
+      notice(cause === "repair" || cause === "drain" ? "warn" : "info", `Held: ${message}`)),
+  ];
+}
 
 /** @param {Api.Member} m */
 export function drainProgress({ drain: d, replicas, decommission_blocked: blocked }) {
@@ -60,10 +88,12 @@ export function movesView() {
   const totals = useSummary().data;
   const paused = useStatus().data?.paused;
   const brake = paused?.find(({ kind }) => kind === "rebalance");
+  const queue = moves.data?.body.queue; // A leader older than 0.7.0 sends none.
   return [
     heading("Moves", actionButton(paused && pause("rebalance", Boolean(brake))),
       actionButton(Boolean(moves.data?.rows.length) && abortAllMoves)),
     brake && notice("info", `${brake.author} paused the rebalance: ${brake.reason}`),
+    queue && card("Queue", queueFacts(queue)),
     card("Drains", loaded(members, "the drains", (data) => drainTable(data.members))),
     card("Moves", loaded(moves, "the moves", ({ rows, next }) => [moveTable(rows), pager(next)]),
       totals && muted(`${count(totals.moving + totals.copying)} in flight`)),

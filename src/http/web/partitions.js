@@ -3,7 +3,7 @@
 import { use, usePage, useSummary } from "./api.js";
 import { recentDecisions } from "./decisions.js";
 import { h } from "./dom.js";
-import { count, UNKNOWN } from "./format.js";
+import { count, UNKNOWN, words } from "./format.js";
 import { currentQuery, href } from "./route.js";
 import {
   badge, card, conditionBadge, facts, heading, inline, link, loaded, memberLink, muted, pager, partitionLink, prose,
@@ -88,6 +88,8 @@ export function reasonOf(why) {
 const explanation = ({ partitions: [why] }) => h("div", { class: "stacked" }, facts({
   Reason: reasonOf(why) ?? muted("The current leader has recorded no decision for this partition"),
   "Waiting for": why.blocked_by && inline(memberLink(why.blocked_by.member), conditionBadge(why.blocker_condition)),
+  "Waiting move": why.waiting_move
+    && inline(why.waiting_move.cause && badge("info", words(why.waiting_move.cause)), why.waiting_move.reason),
   Next: prose(why.next),
   Since: time(why.since),
   "Last change": why.last_change?.message,

@@ -72,10 +72,16 @@ declare namespace Api {
     decision_kind?: string;
     blocked_by?: { member: string }; blocker_condition?: Condition; last_change?: { message: string };
     violations?: { goal: string; message: string }[];
+    waiting_move?: { cause?: string; reason: string };
+  }
+  interface Queue {
+    unknown?: string; message?: string;
+    repairs: number; repair_bytes: number; drains: number; drain_bytes: number; time_left_s?: number;
+    rules: { cause?: string; message: string }[];
   }
   interface Move {
     topic: string; partition: number; from: string; to: string; blocked?: string; way_out?: string;
-    kind?: "owner" | "replace" | "add"; idle_s?: number;
+    kind?: "owner" | "replace" | "add"; idle_s?: number; cause?: string;
     progress?: {
       phase: string; copied_bytes: number; total_bytes: number; copied_records?: number; total_records?: number;
     };

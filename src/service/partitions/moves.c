@@ -9,6 +9,7 @@
 #include "fsm/workers/runs.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
+#include "service/partitions/queue.h"
 
 #define IDLE_SHOWN_MS 10000 /* A shorter gap is normal between two reports. */
 
@@ -117,6 +118,8 @@ void svc_put_move(struct json_writer *w, struct svc *s, struct store_txn *txn, c
 		json_field_cstr(w, "way_out", b->way_out);
 	json_field_str(w, "topic_id", m->topic_id);
 	json_field_u64(w, "move_id", m->move_id);
+	if (detail && m->cause != MOVE_CAUSE_UNKNOWN)
+		json_field_str(w, "cause", move_cause_name(m->cause));
 	if (m->pinned)
 		json_field_bool(w, "pinned", true);
 	if (txn)
@@ -168,6 +171,8 @@ int svc_move_list(struct svc *s, struct store_txn *txn, const struct svc_request
 		json_field_str(&w, "next_page_token",
 		               (struct str){ token, row_key(token, last->topic, last->partition) });
 	}
+	if (rq->detail)
+		svc_put_queue(&w, s, txn);
 	json_end_object(&w);
 	svc_answer_json(a, 200);
 	return 0;

@@ -8,9 +8,11 @@
 #include "fsm/partitions/move_list.h"
 #include "fsm/topics/minimum.h"
 #include "service/members/members.h"
+#include "service/partitions/queue.h"
 #include "service/status/status.h"
 
 #define ALARM_VALID_MS 15000 /* The supervisor renews it every second. */
+#define HOLDS_SHOWN 2
 
 static void raise_pending_minimum(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg)
 {
@@ -33,6 +35,30 @@ static void raise_pending_minimum(struct svc *s, struct store_txn *txn, svc_alar
 	fn(arg, SVC_ALARM_MIN_IN_SYNC_PENDING, text, 0);
 }
 
+/* A server reports only a few alarms to the others, so this one covers all rules. */
+static void raise_held_moves(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg)
+{
+	struct svc_queue queue;
+	struct buf text = { 0 };
+	size_t count = 0;
+
+	if (svc_read_queue(s, txn, STR_LIT(""), &queue))
+		return;
+	for (size_t i = 0; i < queue.moves.hold_count; i++) {
+		const struct move_hold *hold = &queue.moves.holds[i];
+
+		if (hold->cause != MOVE_CAUSE_REPAIR && hold->cause != MOVE_CAUSE_DRAIN)
+			continue;
+		if (count++ < HOLDS_SHOWN)
+			buf_printf(&text, "%s; ", svc_describe_hold(hold, &s->arena));
+	}
+	if (count > 0) {
+		buf_printf(&text, "see `veena moves`%s", count > HOLDS_SHOWN ? " for more" : "");
+		fn(arg, SVC_ALARM_MOVES_HELD, buf_cstr(&text), 0);
+	}
+	buf_fini(&text);
+}
+
 void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg)
 {
 	const struct fsm_report_key key = { .kind = FSM_REPORT_MOVE_ALARM };
@@ -42,6 +68,7 @@ void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, voi
 	if (age_ms >= 0 && age_ms < ALARM_VALID_MS && node_is_leader(s->shared->node))
 		fn(arg, SVC_ALARM_MOVE_STALLED, text, 0);
 	raise_pending_minimum(s, txn, fn, arg);
+	raise_held_moves(s, txn, fn, arg);
 }
 
 /* Only the leader knows whether the other voters respond. */
@@ -65,6 +92,20 @@ static int put_blocked_drains(struct svc *s, struct store_txn *txn, const struct
 	return 0;
 }
 
+/* An unknown queue has no samples, because 0 would claim that nothing waits. */
+static void put_waiting_moves(struct svc *s, struct store_txn *txn, struct buf *out)
+{
+	struct svc_queue queue;
+
+	prom_put_head(out, "veena_moves_waiting", "gauge",
+	              "Repairs and moves of drains that have yet to start, by cause; reported by the leader, while it "
+	              "knows them.");
+	if (svc_read_queue(s, txn, STR_LIT(""), &queue))
+		return;
+	buf_printf(out, "veena_moves_waiting{cause=\"repair\"} %" PRIu64 "\n", queue.moves.backlog.repairs);
+	buf_printf(out, "veena_moves_waiting{cause=\"drain\"} %" PRIu64 "\n", queue.moves.backlog.drains);
+}
+
 int svc_move_metrics(struct svc *s, struct store_txn *txn, const struct fsm_members *members, struct buf *out)
 {
 	uint64_t by_kind[FSM_MOVE_KIND_COUNT] = { 0 };
@@ -76,6 +117,7 @@ int svc_move_metrics(struct svc *s, struct store_txn *txn, const struct fsm_memb
 	prom_put_head(out, "veena_moves", "gauge", "Moves in flight, by kind.");
 	for (size_t kind = 0; kind < FSM_MOVE_KIND_COUNT; kind++)
 		buf_printf(out, "veena_moves{kind=\"%s\"} %" PRIu64 "\n", fsm_move_kind_names[kind], by_kind[kind]);
+	put_waiting_moves(s, txn, out);
 	prom_put_head(out, "veena_member_replicas", "gauge", "Replicas that a member holds, as leader or follower.");
 	for (size_t i = 0; i < members->count && rc == 0; i++) {
 		struct fsm_member_counts counts = { 0 };

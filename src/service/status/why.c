@@ -63,6 +63,7 @@ static void put(const struct why *y, struct svc_condition condition, struct json
 		svc_write_condition(w, "blocker_condition", condition_of_member(y, blocker));
 	if (y->cause_text)
 		svc_put_cause(w, &y->cause, y->cause_text);
+	why_put_wait(y, w);
 	svc_put_violations(w, y->layout, y->partition, &y->set, &y->svc->arena);
 	json_end_object(w);
 }
@@ -88,6 +89,7 @@ static int explain(struct why *y, struct json_writer *w)
 	explainers[y->state.id](y);
 	if (!y->reason[0])
 		snprintf(y->reason, sizeof(y->reason), "%s", y->word.reason[0] ? y->word.reason : y->state.cause);
+	why_add_wait(y);
 	if (svc_leader_lacks_broker(&p))
 		why_explain_bare_server(y);
 	why_add_remedy(y);
@@ -129,6 +131,10 @@ int svc_why_get(struct svc *s, struct store_txn *txn, const struct svc_request *
 
 	if (rc == 0)
 		rc = svc_layout_facts_read(txn, t.name, &s->arena, &layout);
+	struct why_queue queue = { 0 };
+
+	if (rc == 0)
+		rc = why_read_queue(s, txn, &t, &queue);
 	json_begin_object(&w);
 	json_field_u64(&w, "index", fsm_reader_index(&s->reader));
 	json_key(&w, "partitions");
@@ -142,6 +148,7 @@ int svc_why_get(struct svc *s, struct store_txn *txn, const struct svc_request *
 			         .facts = &facts,
 			         .layout = &layout,
 			         .decisions = &decisions,
+			         .queue = &queue,
 			         .member_conditions = conditions };
 
 		if (rq->partition < 0 || rq->partition == (int64_t)p)

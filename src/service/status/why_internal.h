@@ -7,6 +7,13 @@
 #include "service/policies/policies.h"
 #include "service/status/layout.h"
 
+/* The queue of the rebalance, which is read once for all partitions of a request. */
+struct why_queue {
+	bool is_known;
+	struct svc_queue queue;
+	const char *slots; /* a clause on the use of the move slots; empty for shards, which need none */
+};
+
 struct why {
 	struct svc *svc;
 	struct store_txn *txn;
@@ -19,6 +26,7 @@ struct why {
 	const struct svc_topic_facts *facts;
 	const struct svc_layout_facts *layout;
 	struct svc_decision_search *decisions;
+	const struct why_queue *queue;
 	struct svc_condition *member_conditions; /* by fsm_members_position; `state` is NULL until one is needed */
 	struct fsm_cause cause;
 	const char *cause_text;   /* NULL if the cause of the last change is not known */
@@ -28,6 +36,7 @@ struct why {
 	struct svc_state state;
 	struct svc_last_word word;  /* id "": no policy said anything of it */
 	enum policy_kind word_kind; /* the policy that `word` is from */
+	struct move_wait wait;      /* Its code is empty unless a move of the partition waits. */
 	char reason[700], next[400];
 	uint64_t since_ms; /* Unix; 0 = not known */
 };
@@ -69,5 +78,11 @@ void why_explain_retried_shard(struct why *y);
 void why_explain_bare_server(struct why *y);
 void why_add_remedy(struct why *y);
 void why_add_liveness_reason(struct why *y);
+
+/* why_queue.c */
+MUST_CHECK int why_read_queue(struct svc *s, struct store_txn *txn, const struct fsm_topic *topic,
+                              struct why_queue *out);
+void why_add_wait(struct why *y);
+void why_put_wait(const struct why *y, struct json_writer *w); /* the field "waiting_move", if there is one */
 
 #endif /* SERVICE_STATUS_WHY_INTERNAL_H */

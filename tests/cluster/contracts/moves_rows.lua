@@ -131,8 +131,11 @@ for _, query in ipairs { "target=@c", "member=@c", "state=moving" } do
 	get("/v1/assignments?" .. query, 200, nil, { '{"assignments":[{"topic":"@t"', '"partition":0,' })
 end
 for _, query in ipairs { "", "?detail", "?detail=true", "?detail=false" } do
+	local has_detail = query == "?detail" or query == "?detail=true"
+	local rest = "}]}"
+	if has_detail then rest = ',"cause":"operator"}],"queue":{"unknown":"max_moves","message":"max_moves is 0"}}' end
 	get("/v1/cluster/moves" .. query, 200, nil, { '{"moves":[{"topic":"@t","partition":0,"from":"@a","to":"@c",'
-		.. '"from_status":"alive","to_status":"alive","topic_id":"$topic_id","move_id":$move_id}]}' })
+		.. '"from_status":"alive","to_status":"alive","topic_id":"$topic_id","move_id":$move_id' .. rest })
 end
 get("/v1/cluster/moves?detail=maybe", 400, "bad_parameter")
 get("/v1/cluster/moves?role=child", 400, "bad_parameter")

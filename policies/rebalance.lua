@@ -1,8 +1,15 @@
 --!veena 2
 -- Plans the moves and leadership transfers of one pass. The leader runs a pass after each change, and every 10 seconds.
 --
--- To add a rule, edit the layout instead of this file, so that placement and failover obey it too. Edit this file to
--- change when a step runs, for example to balance only at night.
+-- To say where replicas belong, add a goal to the layout, so that placement and failover obey it too. To say when a
+-- move may start, or which one goes first, add a rule to this policy:
+--
+--   return require("shipped.rebalance").with{
+--     name = "nights",
+--     may_start = function(plan) return os.date("!*t", plan.now).hour < 6 end,
+--   }
+--
+-- docs/reference/rebalance-rules.md describes rules.
 
 local engine = require "engine"
 
@@ -28,10 +35,11 @@ function rebalance.plan(cluster)
   -- 1. Read the members, the goals of the layout and the moves in flight. Abort the moves that cannot finish.
   local plan = engine.begin_rebalance(cluster, rebalance.params)
 
-  -- 2. Add missing replicas, return replicas to their pool, replace dead ones, and empty the draining members.
-  plan:repair_and_drain()
+  -- 2. Replace lost, dead and stalled replicas in order of risk, also the dead ones that a goal forbids. Then return
+  -- replicas to their pool, and empty the draining members.
+  plan:repair_and_drain(plan.goals)
 
-  -- 3. Move the replicas that a goal forbids, wherever that goal is in the layout.
+  -- 3. Move the other replicas that a goal forbids, wherever that goal is in the layout.
   for _, goal in ipairs(plan.goals) do
     plan:move_forbidden(goal)
   end
@@ -42,6 +50,11 @@ function rebalance.plan(cluster)
   end
 
   return plan:finish()
+end
+
+-- Returns this policy with the given rules.
+function rebalance.with(...)
+  return engine.extend_rebalance(rebalance, ...)
 end
 
 return rebalance

@@ -130,7 +130,7 @@ describe("an edited policy", function()
           plan.frozen, plan.calls, plan.options.mine = false, 1, 1
         end,
         accepts = function(plan) return not (plan.frozen or plan.options.frozen) end]]
-      local policy = edited("rebalance", "  plan:repair_and_drain()", line)
+      local policy = edited("rebalance", "  plan:repair_and_drain(", line)
       assert.equal(moves, #veena.try(policy, c, { layout = layout }).intents)
     end)
   end
@@ -199,7 +199,12 @@ describe("the outcome of a pass", function()
 
   it("does not carry a simulation into the night if the policy is calm by day", function()
     local c = cluster("abc", "aaaaac", { now = 12 * 3600 }):after{ dead = { "c" } }
-    local report = veena.simulate({ rebalance = veena.policy("contrib/policies/quiet/rebalance.lua") }, c)
+    local calm_by_day = veena.policy{ source = API .. [[return { plan = function(cluster)
+      local hour = cluster.now // 3600 % 24
+      local intents, reason = require("engine").plan(cluster, nil, { calm = hour >= 7 and hour < 19 })
+      return intents, "quiet: " .. reason
+    end }]] }
+    local report = veena.simulate({ rebalance = calm_by_day }, c)
     assert.same({ "calm", 0 }, { report.state, #report.moves })
   end)
 

@@ -212,20 +212,65 @@ describe("the order of repairs", function()
     assert.same({ 1, 0 }, { count_aborts(true), count_aborts(false) })
   end)
 
-  for name, condition in pairs{
-    ["a member"] = 'm.id == "d"',
-    ["a count"] = 'm.id == "d" and m.replicas >= 1',
-    ["the other replicas"] = 'm.id == "d" and #p.members == 2',
-  } do
-    it("lets no goal's rebuild displace a move that would start again first, for a rule on " .. name, function()
-      local layout = veena.policy{ source = API .. ([[return require("shipped.layout").with(
-        { name = "retire", forbids = function(_, p, m) return p.topic == "moving" and %s end },
-        { name = "spot", forbids = function(_, _, m) return m.id == "x" end })]]):format(condition) }
-      local c = fleet({ many("moving", 1, "a b d d>e"), many("staying", 1, "c f d"), many("waiting", 3, "a x b") },
-        { max_moves = 2 })
-      assert.same({}, veena.try(veena.shipped("rebalance"), c, { layout = layout }).intents)
+  describe("with a goal's rebuilds", function()
+    local layout = veena.policy{ source = API .. [[return require("shipped.layout").with(
+      { name = "retire", forbids = function(_, p, m) return p.topic == "moving" and m.id == "d" end },
+      { name = "spot", forbids = function(_, _, m) return m.id == "x" end })]] }
+    local file = assert(io.open("policies/rebalance.lua"))
+    local stored_copy = veena.policy{ source = file:read("a"):gsub("repair_and_drain%b()", "repair_and_drain()") }
+    file:close()
+
+    it("puts them before drains, earlier goals and safer repairs", function()
+      local c = fleet({ many("drained", 9, "a b f"), many("moving", 9, "a b d"), many("lost", 1, "b c"),
+        many("worst", 2, "c x y"), many("safe", 1, "e d x") })
+      c = c:after{ draining = { "f" }, silent = { "x", "y" } }
+      local r = veena.try(veena.shipped("rebalance"), c, { layout = layout })
+      assert.matches("^worst worst lost safe drained", list_copies(r))
+      assert.same({ "repair", "repair", "drain" }, { r.intents[1].cause, r.intents[3].cause, r.intents[5].cause })
     end)
-  end
+
+    it("lets one displace the move of an earlier goal, and then start", function()
+      local c = fleet({ many("moving", 1, "a b d d>e"), many("waiting", 1, "a x b") }, { max_moves = 1 })
+      local intents = veena.try(veena.shipped("rebalance"), c, { layout = layout }).intents
+      assert.same({ 1, "the repair of waiting/0 needs the slot" }, { #intents, intents[1].reason })
+      assert.equal("waiting", list_copies(veena.try(veena.shipped("rebalance"), c:apply(intents), { layout = layout })))
+    end)
+
+    it("finds those of one dead broker beside a much larger one that may stay", function()
+      local c = fleet({ many("stays", 3000, "a b y"), many("safe", 2, "a b x", "c d x"),
+        many("drained", 9, "a b f") }, { max_moves = 4 })
+      c = c:after{ draining = { "f" }, silent = { "x", "y" } }
+      assert.matches("^safe safe drained", list_copies(veena.try(veena.shipped("rebalance"), c, { layout = layout })))
+    end)
+
+    it("still makes them in a stored copy of the policy, where they displace nothing that would start again", function()
+      local topics = { many("moving", 1, "a b d d>e"), many("safe", 9, "a x b"), many("worst", 1, "c x y") }
+      assert.same({}, veena.try(stored_copy, fleet(topics, { max_moves = 1 }), { layout = layout }).intents)
+      local r = veena.try(stored_copy, fleet(topics, { max_moves = 3 }), { layout = layout })
+      assert.equal("worst safe", list_copies(r))
+    end)
+  end)
+
+  it("holds for the replicas of a dead broker that is draining", function()
+    local c = fleet({ many("live", 2, "a b f"), many("safe", 100, "a b x", "b c x"), many("worst", 1, "d x y") },
+      { max_moves = 3 })
+    local r = veena.try(veena.shipped("rebalance"), c:after{ draining = { "f", "x" }, silent = { "x", "y" } })
+    assert.equal("worst safe safe", list_copies(r))
+    assert.equal("repair", r.intents[1].cause)
+  end)
+
+  it("counts what still waits", function()
+    local c = fleet({ many("safe", 40, "a b x", "b c y"), many("twice", 2, "d x y"), many("lost", 3, "c d"),
+      many("drained", 7, "a b f") }, { max_moves = 4 })
+    c = c:after{ draining = { "f" }, silent = { "x", "y" } }
+    for _, run in ipairs{ { rebuilds }, { veena.shipped("rebalance"), reclaimed } } do
+      local r = veena.try(run[1], c, { layout = run[2] })
+      assert.same({ 43, 7 }, { r.queue.repairs, r.queue.drains })
+      r = veena.try(run[1], c:apply(r.intents), { layout = run[2] })
+      assert.same({ 0, 43, 7 }, { #r.intents, r.queue.repairs, r.queue.drains })
+    end
+    assert.equal(0, veena.try(veena.shipped("rebalance"), c).queue.repairs)
+  end)
 
   it("never aborts a copy twice while nothing finishes", function()
     local SETS = { "a x y", "a x y", "b x y", "b c x", "d e y", "a b d", "c d f", "a e" }
@@ -257,5 +302,62 @@ describe("the order of repairs", function()
   it("does not displace the repair of another partition that rejects writes", function()
     local c = fleet({ many("moving", 1, "b x y x>e"), many("waiting", 1, "a x y") }, { max_moves = 1 })
     assert.same({}, veena.try(rebuilds, c).intents)
+  end)
+end)
+
+describe("a repair whose old replica is in sync again", function()
+  -- The copy to e replaces the replica on c.
+  local function plan(change, layout)
+    local description = { members = { { id = "a" }, { id = "b" }, { id = "c" }, { id = "e" } },
+      topics = { { name = "t", partitions = 1, replicas = 3 } },
+      assignments = { { topic = "t", partition = 0, owner_id = "a", replicas = { { id = "a" }, { id = "b" },
+        { id = "c" }, { id = "e", in_sync = false, coming = true, replaces = "c", cause = "repair" } } } } }
+    if change then
+      change(description.members[3], description.assignments[1].replicas, description)
+    end
+    return veena.try(veena.shipped("rebalance"), veena.cluster(description), { layout = layout }).intents
+  end
+
+  it("is aborted", function()
+    local abort = { topic = "t", partition = 0, from = "e", reason = "the replica on c is in sync again" }
+    assert.same({ abort }, plan())
+    assert.same({ abort }, plan(function(c, replicas)
+      c.status_since, c.status_changes = 1700000000, 2
+      replicas[4].copied = 0.49
+    end))
+  end)
+
+  for name, change in pairs{
+    ["it is half copied"] = function(_, replicas) replicas[4].copied = 0.5 end,
+    ["a new Raft leader does not know how far it is"] = function(_, _, description) description.leader_for_s = 2 end,
+    ["it is an operator's"] = function(_, replicas) replicas[4].cause = "operator" end,
+    ["its cause is unknown"] = function(_, replicas) replicas[4].cause = nil end,
+    ["another replica is out of sync"] = function(_, replicas) replicas[2].in_sync = false end,
+    ["the old replica is still out of sync"] = function(_, replicas) replicas[3].in_sync = false end,
+    ["the broker has died twice"] = function(c) c.status_since, c.status_changes = 1700000000, 4 end,
+    ["the broker is draining"] = function(c) c.draining = true end,
+    ["the broker is in maintenance"] = function(c) c.maintenance = { reason = "a new disk" } end,
+  } do
+    it("goes on if " .. name, function()
+      assert.same({}, plan(change))
+    end)
+  end
+
+  it("goes on if a goal forbids the old replica", function()
+    assert.same({}, plan(nil, veena.policy{ source = API .. [[return require("shipped.layout").with{ name = "retire",
+      forbids = function(_, p, m) return m.id == "c" and #p.members == 2 end }]] }))
+  end)
+
+  it("ends after a short outage with realistic brokers", function()
+    local policies = { rebalance = veena.shipped("rebalance", { replace_dead_after_s = 60 }) }
+    local brokers = veena.brokers(cluster(), { copy_rate = 10e6 })
+    brokers:set("b1", { down = true })
+    brokers:run(policies, 120)
+    assert.equal(0, veena.try(policies.rebalance, brokers.cluster).queue.repairs)
+    brokers:set("b1", { down = false })
+    assert.equal(6, brokers:run(policies, 120).aborts)
+    for _, a in ipairs(brokers.cluster:copying()) do
+      assert.not_equal("b1", a.replicas[4].replaces)
+    end
   end)
 end)

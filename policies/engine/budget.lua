@@ -46,6 +46,11 @@ function budget.is_pass_spent(account)
   return account.spent > PASS_LIMIT
 end
 
+---@type fun(account: engine.Budget): boolean
+function budget.is_pass_half_spent(account)
+  return account.spent > PASS_LIMIT / 2
+end
+
 ---Starts a new allowance.
 ---@type fun(account: engine.Budget)
 function budget.renew(account)

@@ -3,17 +3,16 @@
 
 local causes = {}
 
----@alias engine.CauseName "repair"|"rebuild"|"replica_count"|"drain"|"pool"|"urgent_goal"|"full_disk"|"goal"|"balance"
+---@alias engine.CauseName "repair"|"rebuild"|"drain_repair"|"replica_count"|"drain"|"pool"|"urgent_goal"|"full_disk"
+---| "goal"|"balance"
 
 ---@class engine.Cause
 ---@field name engine.CauseName
+---@field kind string what the rules, the operator and the log call it
 ---@field label? string what the intent names as its goal, instead of the goal that is planning
 ---@field waits_for engine.Waits
 ---@field waives engine.Waiver[] in this order, one at a time
 ---@field is_urgent? boolean see below
----@field reserves_bytes? boolean later moves wait while it waits for max_bytes
----@field displaces_needed? boolean while its partition rejects writes, it may abort a drain's move or a safer repair.
----Only the cause that is listed first may do that, since the aborted move would otherwise occupy its slot again.
 ---@field has_last_resort? boolean it may go to an avoided or a draining member; see drafts.lua
 
 ---@class engine.Waits
@@ -39,32 +38,52 @@ local URGENT_WAIVERS = { "old_versions", "stalls", "soft_rules", "load_reports" 
 local EVERYTHING = { calm = true, first_reports = true, recovery = true, pins = true, followers = true,
   load_reports = true, cooldown = true, partners = true }
 
+-- A move of the kind "repair" also reserves the bytes that it waits for. While its partition rejects writes, it may abort
+-- a drain's move or a safer repair.
 ---@type table<engine.CauseName, engine.Cause>
 causes.BY_NAME = {
   -- A replica is missing, stalled, or on a member that has been dead for replace_dead_after_s.
-  repair = { name = "repair", label = "repair", is_urgent = true, has_last_resort = true,
-    reserves_bytes = true, displaces_needed = true, waits_for = {}, waives = URGENT_WAIVERS },
-  -- A goal forbids a replica on a dead member. That is a repair too, but one that the layout has asked for.
-  rebuild = { name = "rebuild", is_urgent = true, reserves_bytes = true,
-    waits_for = { calm = true, recovery = true, pins = true }, waives = URGENT_WAIVERS },
-  -- The topic's number of replicas was raised.
-  replica_count = { name = "replica_count", label = "replica count", is_urgent = true, has_last_resort = true,
+  repair = { name = "repair", kind = "repair", label = "repair", is_urgent = true, has_last_resort = true,
     waits_for = {}, waives = URGENT_WAIVERS },
-  -- The member is draining. If it is dead, the drain does not wait for the first reports.
-  drain = { name = "drain", label = "drain", is_urgent = true, has_last_resort = true,
+  -- A goal forbids a replica that is dead or stalled. That is a repair too, but one that the layout has asked for.
+  rebuild = { name = "rebuild", kind = "repair", is_urgent = true,
+    waits_for = { calm = true, recovery = true, pins = true }, waives = URGENT_WAIVERS },
+  -- A replica that is dead or stalled is on a draining member.
+  drain_repair = { name = "drain_repair", kind = "repair", label = "drain", is_urgent = true, has_last_resort = true,
+    waits_for = {}, waives = URGENT_WAIVERS },
+  -- The topic's number of replicas was raised.
+  replica_count = { name = "replica_count", kind = "replica_count", label = "replica count", is_urgent = true,
+    has_last_resort = true, waits_for = {}, waives = URGENT_WAIVERS },
+  -- The member is draining.
+  drain = { name = "drain", kind = "drain", label = "drain", is_urgent = true, has_last_resort = true,
     waits_for = { first_reports = true }, waives = URGENT_WAIVERS },
   -- A replica is outside its topic's pool.
-  pool = { name = "pool", label = "pool", is_urgent = true, has_last_resort = true,
+  pool = { name = "pool", kind = "pool", label = "pool", is_urgent = true, has_last_resort = true,
     waits_for = { first_reports = true, recovery = true, pins = true }, waives = URGENT_WAIVERS },
   -- A goal of 0.3.0 that declares itself `urgent`.
-  urgent_goal = { name = "urgent_goal", is_urgent = true, waits_for = { recovery = true }, waives = URGENT_WAIVERS },
+  urgent_goal = { name = "urgent_goal", kind = "goal", is_urgent = true, waits_for = { recovery = true },
+    waives = URGENT_WAIVERS },
   -- A disk is fuller than max_disk.
-  full_disk = { name = "full_disk", waits_for = EVERYTHING, waives = {} },
+  full_disk = { name = "full_disk", kind = "full_disk", waits_for = EVERYTHING, waives = {} },
   -- A goal of the layout forbids the replica, or has a lower cost for it elsewhere.
-  goal = { name = "goal", waits_for = EVERYTHING, waives = {} },
+  goal = { name = "goal", kind = "goal", waits_for = EVERYTHING, waives = {} },
   -- Loads or counts are uneven.
-  balance = { name = "balance", waits_for = EVERYTHING, waives = {} },
+  balance = { name = "balance", kind = "balance", waits_for = EVERYTHING, waives = {} },
 }
+
+local rebuilds = {}
+
+---Returns the cause "rebuild" with the goal's name as its label.
+---@type fun(goal: engine.Goal): engine.Cause
+function causes.rebuild_for(goal)
+  if not rebuilds[goal] then
+    rebuilds[goal] = { label = goal.name }
+    for field, value in pairs(causes.BY_NAME.rebuild) do
+      rebuilds[goal][field] = value
+    end
+  end
+  return rebuilds[goal]
+end
 
 ---Returns true if the state of the whole cluster holds back every move of the cause in this pass. A restore may have
 ---brought back labels, settings and a layout that are older than the data.
@@ -74,6 +93,8 @@ function causes.is_held(plan, cause)
   return waits_for.calm and plan.extra.calm
     or waits_for.first_reports and plan.is_early
     or waits_for.recovery and plan.is_restoring
+    or plan.repairs_only and cause.kind ~= "repair"
+    or plan.flight.may_abort_repair and cause.kind == "balance"
 end
 
 ---The same for leadership transfers. After a restore, they resume as soon as every partition can have a leader.
@@ -83,6 +104,7 @@ function causes.are_transfers_held(plan, cause)
   return waits_for.calm and plan.extra.calm
     or waits_for.first_reports and plan.is_early
     or plan.has_held_partitions
+    or plan.repairs_only
 end
 
 ---Returns true if a move restores redundancy that was lost. A replica that the topic's higher count asks for was never

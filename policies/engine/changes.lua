@@ -1,6 +1,6 @@
 --!veena 2
 -- Admits the changes that the searches propose. Each is applied to the model whole, and becomes intents unless the
--- slots defer it. The caller has consulted objections.lua.
+-- slots defer it or a rule holds it back. The caller has consulted objections.lua.
 
 local model = require "engine.model"
 local objections = require "engine.objections"
@@ -19,7 +19,9 @@ local changes = {}
 ---@field cause engine.Cause
 ---@field moves engine.Move[]
 ---@field follows? engine.Change for the partner of an urgent move, that move
+---@field list? any the list of needs that it comes from
 ---@field is_deferred? boolean
+---@field refusal? engine.Refusal a rule holds it back
 
 ---Adds an intent that takes no move slot, such as an abort or the removal of a replica.
 ---@type fun(plan: engine.Plan, p: engine.Partition, intent: engine.Intent, cause: engine.Cause?)
@@ -33,18 +35,27 @@ end
 
 ---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause)
 local function start(plan, move, cause)
-  local intent = { to = move.to.id, reason = move.reason, from = nil, topic = nil, partition = nil, goal = nil }
+  local intent = { to = move.to.id, reason = move.reason, cause = cause.kind, from = nil, topic = nil, partition = nil,
+    goal = nil }
   if move.from and move.p.record.replicas then
     intent.from = move.from.id
   end
   changes.emit(plan, move.p, intent, cause)
-  slots.start(plan, move)
+  slots.start(plan, move, cause)
+  if plan.held then
+    require("engine.rule_calls").add_move(plan, move, cause.kind, intent.goal)
+  end
 end
 
----Starts the change or defers it. A change that has `is_deferred` set already is not put to the slots again.
+---Starts the change, defers it or holds it. A change that has `is_deferred` set already is not put to the slots again.
 ---@type fun(plan: engine.Plan, change: engine.Change)
 function changes.admit(plan, change)
-  if change.is_deferred == nil then
+  if plan.held and not change.refusal then
+    change.refusal = require("engine.held").refuse(plan, change.moves, change.cause)
+  end
+  if change.refusal then
+    require("engine.held").add_change(plan, change)
+  elseif change.is_deferred == nil then
     change.is_deferred = slots.must_defer(plan, change)
   end
   local moves = change.moves
@@ -52,7 +63,9 @@ function changes.admit(plan, change)
     local move = moves[i]
     local p = move.p
     local to = move.to
-    if change.is_deferred then
+    if change.refusal then
+      p.busy = true
+    elseif change.is_deferred then
       p.busy = true
       slots.defer(plan, move, change.cause)
     else
@@ -85,8 +98,8 @@ function changes.add_partners(plan, change, need_of)
     local can_go = slots.free(plan) > 0 and not objections.immovable(plan, move.p, move.from, need)
       and not objections.to_move(plan, move.p, move.from, move.to, nil, need, true)
     if can_go then
-      changes.admit(plan,
-        { cause = change.cause, moves = { move }, follows = change, is_deferred = change.is_deferred or nil })
+      changes.admit(plan, { cause = change.cause, moves = { move }, follows = change, list = change.list,
+        is_deferred = change.is_deferred or nil, refusal = change.refusal })
     end
   end
 end
@@ -94,7 +107,7 @@ end
 ---Plans a move, and those of the partitions that stay together with it. `need_of` has the needs of the step, if any.
 ---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, need_of: table<engine.Partition, engine.Need>?)
 function changes.move(plan, move, cause, need_of)
-  local change = { cause = cause, moves = { move }, is_deferred = nil }
+  local change = { cause = cause, moves = { move }, list = need_of and need_of[move.p].list, is_deferred = nil }
   if not plan.groups then
     changes.admit(plan, change)
   elseif cause.waits_for.partners then
@@ -120,20 +133,44 @@ function changes.exchange(plan, move, back)
   changes.admit(plan, { cause = plan.cause, moves = { move, reverse } })
 end
 
----Plans a leadership transfer.
+---Plans the transfer of a leadership that has to leave its member. No rule is asked.
 ---@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member, reason: string?)
-function changes.transfer(plan, p, to, reason)
+function changes.hand_over(plan, p, to, reason)
   changes.emit(plan, p, { leader = to.id, reason = reason, topic = nil, partition = nil, goal = nil })
   model.shift_leader(plan, p, to)
   slots.take_transfer(plan)
 end
 
+---Starts all of the current goal's transfers, or holds them all. Each one's `from` is the partition's leader.
+---@type fun(plan: engine.Plan, transfers: engine.Move[])
+function changes.transfer_together(plan, transfers)
+  local held = plan.held and require "engine.held"
+  local refusal = held and held.refuse_transfers(plan, transfers)
+  if refusal then
+    held.add_transfers(plan, transfers, refusal)
+    return
+  end
+  for _, transfer in ipairs(transfers) do
+    if held then
+      require("engine.rule_calls").add_move(plan, transfer, "transfer", plan.goal.name)
+    end
+    changes.hand_over(plan, transfer.p, transfer.to, transfer.reason)
+  end
+end
+
+---Plans a leadership transfer for the current goal.
+---@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member, reason: string?)
+function changes.transfer(plan, p, to, reason)
+  changes.transfer_together(plan, { { p = p, from = p.leader, to = to, reason = reason } })
+end
+
 ---Plans that the leaders of two partitions trade their leaderships.
 ---@type fun(plan: engine.Plan, p: engine.Partition, back: engine.Partition, reason: string)
 function changes.exchange_leaders(plan, p, back, reason)
-  local from = p.leader
-  changes.transfer(plan, p, back.leader, reason)
-  changes.transfer(plan, back, from, changes.describe_second_half(p))
+  changes.transfer_together(plan, {
+    { p = p, from = p.leader, to = back.leader, reason = reason },
+    { p = back, from = back.leader, to = p.leader, reason = changes.describe_second_half(p) },
+  })
 end
 
 ---Aborts a move in flight, if only that lets `move` start in the next pass. Returns true if it has done so.

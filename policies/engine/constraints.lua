@@ -9,6 +9,7 @@ local model = require "engine.model"
 local needs = require "engine.needs"
 local outcome = require "engine.outcome"
 local repairs = require "engine.repairs"
+local risks = require "engine.risks"
 local search = require "engine.search"
 local slots = require "engine.slots"
 local survey = require "engine.survey"
@@ -18,34 +19,56 @@ local constraints = {}
 local CAUSES = causes.BY_NAME
 local LACKING = 500 -- partitions of raised topics to take in order of their replicas, before a random sample
 
----@alias engine.NeedSource fun(plan: engine.Plan, queue: engine.Queue)
+---@alias engine.NeedSource fun(plan: engine.Plan, queue: engine.Queue, scope: engine.RepairScope?)
 
----The replicas that a topic's higher count asks for were never there, so adding them is not a repair.
----@type engine.NeedSource
-local function list_raised(plan, queue)
-  local is_listed = {}
-  ---@type engine.Visitor
-  local function add(p)
-    local count = #p.record.replicas
-    local wanted = plan.topics[p.topic].replicas
-    if count < wanted and p.record.raised and not is_listed[p] then
-      is_listed[p] = true
-      local reason = ("has %d of %d replicas"):format(count, wanted)
-      drafts.add(plan, queue, needs.new(p, nil, CAUSES.replica_count, reason))
-    end
-  end
+---Visits the partitions with the fewest replicas first, and then a sample of those that lack one.
+---@type fun(plan: engine.Plan, queue: engine.Queue, visit: engine.Visitor)
+local function each_raised(plan, queue, visit)
   local seen = 0
+  local has_raised = false
   for a in plan.cluster:lacking(#plan.members) do
     seen = seen + 1
     if seen > LACKING or budget.is_half_spent(plan.budget) or not needs.wants_more(plan, queue) then
       break
     elseif a.raised then
-      add(model.partition(plan, a.topic, a.partition, a))
+      has_raised = true
+      if visit(model.partition(plan, a.topic, a.partition, a)) then
+        return
+      end
     end
   end
-  if (seen > LACKING or next(is_listed)) and needs.wants_more(plan, queue) then
-    needs.each_listed(plan, queue, survey.read(plan).lacking, add)
+  if (seen > LACKING or has_raised) and needs.wants_more(plan, queue) then
+    needs.each_listed(plan, queue, survey.read(plan).lacking, visit)
   end
+end
+
+---The replicas that a topic's higher count asks for were never there, so adding them is not a repair.
+---@type engine.NeedSource
+local function list_raised(plan, queue)
+  if causes.is_held(plan, CAUSES.replica_count) then
+    return
+  end
+  ---@type fun(p: engine.Partition): engine.Need?
+  local function find_need(p)
+    local count = #p.record.replicas
+    local wanted = plan.topics[p.topic].replicas
+    if count < wanted and p.record.raised then
+      return needs.new(p, nil, CAUSES.replica_count, ("has %d of %d replicas"):format(count, wanted))
+    end
+    return nil
+  end
+  local function each(visit)
+    each_raised(plan, queue, visit)
+  end
+  local is_listed = {}
+  needs.each_in_list(plan, queue, { key = list_raised, kind = "replica_count", each = each, find_need = find_need },
+    function(p)
+      local need = not is_listed[p] and find_need(p)
+      if need then
+        is_listed[p] = true
+        drafts.add(plan, queue, need)
+      end
+    end)
 end
 
 ---The leader moves last, because a released policy that lists strays may recognise them by their owner.
@@ -54,25 +77,37 @@ local function list_strays(plan, queue)
   if causes.is_held(plan, CAUSES.pool) then
     return
   end
-  ---@type engine.Visitor
-  local function add(p)
+  local is_listed = {}
+  ---@type fun(p: engine.Partition): engine.Need?
+  local function find_need(p)
     local from = p.leader
     for _, m in ipairs(p.members) do
       if m ~= p.leader and plan.goal.forbids(plan, p, m) then
         from = m
       end
     end
-    if from and not p.stray then
-      p.stray = true
-      local reason = from.id .. " is not an allowed member for the partition"
-      drafts.add(plan, queue, needs.new(p, from, CAUSES.pool, reason))
+    if from and not is_listed[p] then
+      return needs.new(p, from, CAUSES.pool, from.id .. " is not an allowed member for the partition")
     end
+    return nil
+  end
+  ---@type engine.Visitor
+  local function add(p)
+    local need = find_need(p)
+    if need then
+      is_listed[p] = true
+      p.stray = true
+      drafts.add(plan, queue, need)
+    end
+  end
+  local function each(visit)
+    needs.each_listed(plan, queue, plan.survey.misplaced, visit)
   end
   if plan.extra.move_strays then
     plan.extra.move_strays(plan, queue, add)
   end
-  if plan.survey then
-    needs.each_listed(plan, queue, plan.survey.misplaced, add)
+  if plan.survey and plan.survey.misplaced[1] then
+    needs.each_in_list(plan, queue, { key = list_strays, kind = "pool", each = each, find_need = find_need }, add)
   end
 end
 
@@ -98,39 +133,30 @@ function constraints.is_pressing(plan)
     end
   end
   if plan.slots.optional[1] then
-    return repairs.read(plan).groups[1] ~= nil or plan.cluster:lacking(#plan.members)() ~= nil
+    return risks.read(plan).groups[1] ~= nil or plan.cluster:lacking(#plan.members)() ~= nil
   end
-  local riskiest = plan.slots.needed[1] and repairs.read(plan).groups[1]
+  local riskiest = plan.slots.needed[1] and risks.read(plan).groups[1]
   return riskiest ~= nil and riskiest.rejects_writes
-end
-
----@type fun(plan: engine.Plan): boolean
-local function has_draining_member(plan)
-  local members = plan.members
-  for i = 1, #members do
-    if members[i].draining then
-      return true
-    end
-  end
-  return false
 end
 
 local SOURCES = { repairs.list_needs, list_raised, list_strays, list_departing }
 
----@type engine.Search
-function constraints.run(plan)
-  local queue = needs.new_queue(plan)
-  queue.slots = math.max(queue.slots, 1) -- Without a free slot, drafts still find obstacles and moves to displace.
-  if has_draining_member(plan) then
-    require("engine.drains").prepare(plan, queue)
-  end
+---`goals` are those whose rebuilds join the repairs.
+---@type fun(plan: engine.Plan, goals: engine.Goal[])
+function constraints.run(plan, goals)
+  local scope = { goals = goals }
   local least_work = budget.ALLOWANCE + 0.0
-  for _, list_needs in ipairs(SOURCES) do -- Each has its own allowance, so that a blocked one starves no other.
-    list_needs(plan, queue)
-    least_work = math.min(least_work, plan.budget.work)
-    search.renew(plan)
-  end
-  drafts.commit(plan, queue)
+  drafts.run(plan, function(_, queue)
+    queue.slots = math.max(queue.slots, 1) -- Without a free slot, drafts still find obstacles and moves to displace.
+    if plan.flight.has_drain then
+      require("engine.drains").prepare(plan, queue)
+    end
+    for _, list_needs in ipairs(SOURCES) do -- Each has its own allowance, so that a blocked one starves no other.
+      list_needs(plan, queue, scope)
+      least_work = math.min(least_work, plan.budget.work)
+      search.renew(plan)
+    end
+  end)
   if plan.slots.is_reserved or plan.outcome.awaited then
     slots.close(plan) -- Balancing waits too.
   end

@@ -225,9 +225,20 @@ local function list_needs(plan, queue, m)
     average_bytes = math.max(1, m.load / math.max(1, m.singles + m.replicas))
   end
   for _, least_bytes in ipairs{ average_bytes, 1 } do
-    needs.each_held(plan, queue, m, function(p)
+    ---@type fun(p: engine.Partition): engine.Need?
+    local function find_need(p)
       if is_full(plan, m) and (p.stats.bytes or 0) >= least_bytes then
-        drafts.add(plan, queue, needs.new(p, m, plan.cause, reason))
+        return needs.new(p, m, plan.cause, reason)
+      end
+      return nil
+    end
+    local function each(visit)
+      needs.each_held(plan, queue, m, visit)
+    end
+    needs.each_in_list(plan, queue, { key = m, kind = "full_disk", each = each, find_need = find_need }, function(p)
+      local need = find_need(p)
+      if need then
+        drafts.add(plan, queue, need)
       end
       return not is_full(plan, m)
     end)
@@ -239,16 +250,13 @@ end
 
 ---@type engine.Search
 local function relieve(plan)
-  local queue = needs.new_queue(plan)
-  for m in search.rotate(plan, plan.eligible) do
-    if is_full(plan, m) then
-      list_needs(plan, queue, m)
+  drafts.run(plan, function(_, queue)
+    for m in search.rotate(plan, plan.eligible) do
+      if is_full(plan, m) then
+        list_needs(plan, queue, m)
+      end
     end
-    if m.is_settling and m.filled > m.capacity * plan.options.max_disk then
-      outcome.await_disk(plan, m)
-    end
-  end
-  drafts.commit(plan, queue)
+  end)
 end
 
 ---Completes the goal that has `balances = "disks"`.

@@ -241,7 +241,7 @@ end
 ---Returns true if only max_bytes keeps a repair from starting, which is the last thing that `immovable` checks.
 ---@type fun(need: engine.Need, obstacle: engine.Obstacle?): boolean?
 local function waits_for_bytes(need, obstacle)
-  return obstacle == obstacles.IN_FLIGHT and not need.p.busy and need.cause.reserves_bytes
+  return obstacle == obstacles.IN_FLIGHT and not need.p.busy and need.cause.kind == "repair"
 end
 
 ---Drafts a move for the need, and counts it in the model. Returns the obstacle, or else nil and the target.
@@ -259,6 +259,9 @@ function drafts.add(plan, queue, need)
     local is_mere_preference = need.present_cost and not plan.goal.problem
     if not (is_mere_preference and obstacle == obstacles.NO_TARGET) then -- A preference is then at its best.
       outcome.note(plan, obstacle, "%s/%d: %s", p.topic, p.partition, need.reason)
+      if not p.busy then
+        outcome.postpone(plan, p, need.cause.kind, obstacle == obstacles.IN_FLIGHT and obstacles.MAX_BYTES or obstacle)
+      end
     end
     return obstacle
   end
@@ -269,6 +272,7 @@ function drafts.add(plan, queue, need)
   rank_again(ranking, need.from)
   queue.drafts[#queue.drafts + 1] = draft
   queue.need_of[p] = need
+  need.list = queue.list
   return nil, draft.first
 end
 
@@ -317,29 +321,39 @@ local function admit(plan, queue, draft)
     return true
   end
   local has_slot = slots.free(plan) > 0
-  local is_critical = need.cause.displaces_needed and plan.slots.needed[1] and model.rejects_writes(plan, need.p)
-  local may_displace = is_critical or plan.slots.optional[1] and causes.may_displace(need.from)
+  -- Only the first step displaces moves. After any other, the aborted move could occupy its slot again.
+  local is_first_step = plan.goal == plan.goals[1]
+  local is_critical = need.cause.kind == "repair" and plan.slots.needed[1] and model.rejects_writes(plan, need.p)
+  local may_displace = is_first_step and (is_critical or plan.slots.optional[1] and causes.may_displace(need.from))
   if not (has_slot or may_displace) then
-    return true
-  end
-  local obstacle = objections.immovable(plan, need.p, need.from, need)
-  if waits_for_bytes(need, obstacle) then
-    slots.reserve(plan) -- Smaller moves would otherwise keep taking the bytes that become free.
-    return false
-  elseif obstacle or objections.to_move(plan, need.p, need.from, to, nil, need) then
+    outcome.postpone(plan, need.p, need.cause.kind, obstacles.MAX_MOVES)
     return true
   end
   local move = { p = need.p, from = need.from, to = to, reason = need.reason }
+  local obstacle = objections.immovable(plan, need.p, need.from, need)
+  local lacks_bytes = waits_for_bytes(need, obstacle)
+  if not lacks_bytes and (obstacle or objections.to_move(plan, need.p, need.from, to, nil, need)) then
+    return true
+  elseif plan.held and (lacks_bytes or may_displace) and require("engine.held").refuse(plan, { move }, need.cause) then
+    changes.move(plan, move, need.cause, queue.need_of) -- A move that is held reserves and displaces nothing.
+    return true
+  elseif lacks_bytes then
+    slots.reserve(plan) -- Smaller moves would otherwise keep taking the bytes that become free.
+    outcome.postpone(plan, need.p, need.cause.kind, obstacles.MAX_BYTES)
+    return false
+  end
   local has_displaced = may_displace and changes.displace(plan, move, is_critical)
   if has_slot and not has_displaced then
     changes.move(plan, move, need.cause, queue.need_of)
+  else
+    outcome.postpone(plan, need.p, need.cause.kind, obstacles.MAX_MOVES)
   end
   return true
 end
 
----Levels the drafts, and admits them in their order.
----@type fun(plan: engine.Plan, queue: engine.Queue)
-function drafts.commit(plan, queue)
+---Levels the drafts, and admits them in their order. Returns false if one of them keeps all later needs waiting.
+---@type fun(plan: engine.Plan, queue: engine.Queue): boolean
+local function commit(plan, queue)
   local list = queue.drafts
   if not plan.groups then -- Levelling treats the choices as independent, which those of partners are not.
     level(list, "replicas")
@@ -348,11 +362,32 @@ function drafts.commit(plan, queue)
   for i = 1, #list do
     withdraw(list[i])
   end
+  -- A short queue has skipped needs that come before its later drafts, so it is filled again once a move is held.
+  local is_short = plan.held and queue.spare == 0 and not budget.is_half_spent(plan.budget)
+  local held_before = is_short and plan.held.count
   for i = 1, #list do
     if not admit(plan, queue, list[i]) then
+      return false
+    elseif is_short and plan.held.count > held_before and slots.free(plan) > 0 then
       break
     end
   end
+  return true
+end
+
+---Has `list_needs` fill a queue, and admits its drafts. While the rules hold some back, further needs get their slots.
+---@type fun(plan: engine.Plan, list_needs: engine.NeedSource)
+function drafts.run(plan, list_needs)
+  local spare = 0
+  repeat
+    local held_before = plan.held and plan.held.count
+    local queue = needs.new_queue(plan)
+    queue.spare = spare
+    list_needs(plan, queue)
+    local may_continue = commit(plan, queue) and plan.held and plan.held.count > held_before
+      and slots.free(plan) > 0 and plan.budget.work > 0 and (spare == 0 or not budget.is_pass_half_spent(plan.budget))
+    spare = may_continue and require("engine.held").LIST_MAX or 0
+  until not may_continue
 end
 
 return drafts

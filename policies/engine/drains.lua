@@ -143,12 +143,23 @@ local function report_violations(plan, p, from, to)
   model.shift(p, from, to)
 end
 
+---The shards of a worker that stops must leave it even while the policy's rules are failing.
+---@type fun(plan: engine.Plan, m: engine.Member): boolean?
+local function is_drain_held(plan, m)
+  if plan.repairs_only then
+    return not plan.cluster:member(m.id).stopping
+  end
+  return causes.is_held(plan, causes.BY_NAME.drain)
+end
+
 ---Adds a need for each of the member's replicas, until the queue is full.
 ---@type fun(plan: engine.Plan, queue: engine.Queue, m: engine.Member)
 local function empty(plan, queue, m)
   local cause = causes.BY_NAME.drain
   local reason = m.id .. " is draining"
-  if m.alive and not m.is_trial and causes.is_held(plan, cause) then
+  if not m.alive then
+    cause = causes.BY_NAME.drain_repair -- The repairs have listed these first. This adds the drain's own remedies.
+  elseif not m.is_trial and is_drain_held(plan, m) then
     return
   end
   if m.is_trial then
@@ -161,8 +172,15 @@ local function empty(plan, queue, m)
   local awaited = m.responsive and queue.drains.awaited or nil
   local is_reported = false
   local unchecked = m.singles + m.replicas
-  needs.each_held(plan, queue, m, function(p)
-    local need = needs.new(p, m, cause, reason)
+  ---@type fun(p: engine.Partition): engine.Need
+  local function find_need(p)
+    return needs.new(p, m, cause, reason)
+  end
+  local function each(visit)
+    needs.each_held(plan, queue, m, visit)
+  end
+  needs.each_in_list(plan, queue, { key = m, kind = cause.kind, each = each, find_need = find_need }, function(p)
+    local need = find_need(p)
     need.awaited = awaited
     local obstacle, to = drafts.add(plan, queue, need)
     unchecked = unchecked - 1

@@ -19,7 +19,6 @@ local enforce = {}
 ---@field hook "forbids"|"cost"
 ---@field cost fun(p: engine.Partition, m: engine.Member): number 0 for a replica that may stay
 ---@field problem string the words that follow the member's id in a reason
----@field by_risk? engine.RiskGroup[] partitions to examine before the goal's suspects
 
 ---@class engine.CostlyReplica
 ---@field member engine.Member
@@ -76,88 +75,64 @@ local function list_costly(plan, p, complaint)
   return costly
 end
 
----Moves one replica of each suspect. The replicas that a built-in goal complains of are alike, so if the first cannot
----move, the others are not tried.
----@type fun(plan: engine.Plan, complaint: engine.Complaint)
-local function correct(plan, complaint)
-  local queue = needs.new_queue(plan)
+---@type fun(plan: engine.Plan, p: engine.Partition, complaint: engine.Complaint): engine.Need[]
+local function list_needs_of(plan, p, complaint)
+  local list = {}
+  for i, replica in ipairs(list_costly(plan, p, complaint)) do
+    list[i] = needs.new(p, replica.member, plan.cause, replica.member.id .. " " .. complaint.problem)
+    if complaint.hook == "cost" then
+      list[i].present_cost = replica.cost
+    end
+  end
+  return list
+end
+
+---Drafts a move for one replica of each suspect. The replicas that a built-in goal complains of are alike, so if the
+---first cannot move, the others are not tried.
+---@type fun(plan: engine.Plan, queue: engine.Queue, complaint: engine.Complaint)
+local function list_needs(plan, queue, complaint)
   ---@type engine.Visitor
   local function add(p)
-    for _, replica in ipairs(list_costly(plan, p, complaint)) do
-      local need = needs.new(p, replica.member, plan.cause, replica.member.id .. " " .. complaint.problem)
-      if complaint.hook == "cost" then
-        need.present_cost = replica.cost
-      end
+    for _, need in ipairs(list_needs_of(plan, p, complaint)) do
       local obstacle = drafts.add(plan, queue, need)
       if not (obstacle and plan.goal.is_own) then
         return
       end
     end
   end
-  if complaint.by_risk then
-    require("engine.repairs").each_by_risk(plan, queue, complaint.by_risk, add)
+  local function find_need(p)
+    return list_needs_of(plan, p, complaint)[1]
   end
-  for _, suspects in ipairs(list_suspects(plan, complaint.hook)) do
-    needs.each_listed(plan, queue, suspects, add)
+  for i, suspects in ipairs(list_suspects(plan, complaint.hook)) do
+    local function each(visit)
+      needs.each_listed(plan, queue, suspects, visit)
+    end
+    local key = plan.held and ("%s %s %d"):format(plan.goal.name, plan.cause.kind .. complaint.hook, i)
+    needs.each_in_list(plan, queue, { key = key, kind = plan.cause.kind, each = each, find_need = find_need }, add)
   end
-  drafts.commit(plan, queue)
 end
 
----Moves the replicas that the current goal forbids, either those on live members or those on dead ones.
----@type fun(plan: engine.Plan, is_alive: boolean, by_risk: engine.RiskGroup[]?)
-local function move_forbidden(plan, is_alive, by_risk)
+---The current goal's complaint about the replicas that it forbids, either those on live members or those on dead ones.
+---@type fun(plan: engine.Plan, is_alive: boolean): engine.Complaint
+local function complain_of_forbidden(plan, is_alive)
   local goal = plan.goal
-  correct(plan, {
+  return {
     hook = "forbids",
-    by_risk = by_risk,
     problem = goal.problem or ("is forbidden by the goal " .. goal.name),
     cost = function(p, m) return m.alive == is_alive and goal.forbids(plan, p, m, m) and 1 or 0 end,
-  })
+  }
 end
 
----@type fun(plan: engine.Plan, p: engine.Partition, m: engine.Member): boolean
-local function is_forbidden_earlier(plan, p, m)
-  for i = 1, plan.positions[plan.goal] - 1 do
-    local goal = plan.goals[i]
-    if (i == 1 or goal.is_hard) and goal.forbids(plan, p, m, m) then
-      return true
-    end
-  end
-  return false
-end
-
----Returns true if a step before the current one would plan the move again, and so occupy its slot again.
----The model counts a running move as made, so the goals are asked with the move undone.
----@type fun(plan: engine.Plan, move: engine.Move): boolean
-local function is_planned_earlier(plan, move)
-  local p = move.p
-  local from = assert(move.from)
-  local members = p.members
-  p.members = {}
-  for _, m in ipairs(members) do
-    if m ~= move.to then
-      table.insert(p.members, m)
-    end
-  end
-  model.account(p, from, 1)
-  model.account(p, move.to, -1)
-  local is_forbidden = is_forbidden_earlier(plan, p, from)
-  model.account(p, move.to, 1)
-  model.account(p, from, -1)
-  p.members = members
-  return is_forbidden
-end
-
+---Rebuilds the replicas that the goal forbids on dead members, as far as the first step has not. That step sees only
+---samples, and an edited policy may not have given it this goal.
 ---@type engine.Search
 function enforce.rebuild(plan)
-  slots.keep(plan, function(move) return is_planned_earlier(plan, move) end)
-  local ids = {}
-  for _, m in ipairs(plan.members) do
-    if not (m.alive or m.maintenance or m.awaits_verdict) then
-      table.insert(ids, m.id)
+  drafts.run(plan, function(_, queue)
+    if not plan.rebuilds_first[plan.goal] then
+      require("engine.repairs").list_needs(plan, queue, { goals = { plan.goal }, only_goals = true })
     end
-  end
-  move_forbidden(plan, false, plan.cluster:at_risk(ids, 0, plan.seed))
+    list_needs(plan, queue, complain_of_forbidden(plan, false))
+  end)
   if plan.slots.is_reserved then
     slots.close(plan) -- Balancing must not take the slots that a deferred rebuild waits for.
   end
@@ -165,7 +140,7 @@ end
 
 ---@type engine.Search
 function enforce.rule(plan)
-  move_forbidden(plan, true)
+  drafts.run(plan, function(_, queue) list_needs(plan, queue, complain_of_forbidden(plan, true)) end)
 end
 
 ---Moves replicas to members where the current goal's `cost` is lower.
@@ -173,11 +148,12 @@ end
 function enforce.moves(plan)
   local goal = plan.goal
   local problem = goal.together and "lacks a partner partition of the goal " or "is a costly member for the goal "
-  correct(plan, {
+  local complaint = {
     hook = "cost",
     problem = goal.problem or (problem .. goal.name),
     cost = function(p, m) return goal.cost(plan, p, m, m) end,
-  })
+  }
+  drafts.run(plan, function(_, queue) list_needs(plan, queue, complaint) end)
 end
 
 ---@type fun(plan: engine.Plan, p: engine.Partition)

@@ -32,6 +32,12 @@ local function try_pair(plan, measure, query)
   local from = query.from
   local to = query.to
   local p, is_final = measure.pick(query)
+  if p and plan.held then
+    p = require("engine.held").choose_permitted(plan, measure, query, p)
+    if not p then
+      return false, true
+    end
+  end
   if p then
     changes.move(plan, { p = p, from = from, to = to, reason = measure.describe(from, to) }, plan.cause)
     return true
@@ -64,6 +70,9 @@ local function pull(plan, measure, donors, to)
     charge(account, 40)
     if not measure.is_uneven(from, to) or account.work <= budget.RESERVE then
       break
+    elseif plan.held and require("engine.held").skips_pair(plan, measure, from, to) then
+      examined = true
+      break
     elseif not (from.barred[to.site] and measure.is_barred(from, to)) then
       local query = { from = from, to = to, replicated = measure.replicated, measure = measure,
         reserve = budget.RESERVE }
@@ -90,7 +99,8 @@ local function probe(plan, measure, donors, receivers)
     local from = donors[plan.seed % #donors + 1]
     local to = receivers[(plan.seed >> 15) % #receivers + 1]
     charge(plan.budget, 500)
-    if measure.is_uneven(from, to) and not measure.is_barred(from, to) then
+    local is_skipped = plan.held and require("engine.held").skips_pair(plan, measure, from, to)
+    if measure.is_uneven(from, to) and not measure.is_barred(from, to) and not is_skipped then
       try_pair(plan, measure, { from = from, to = to, replicated = measure.replicated, looks = PROBE })
     end
   end

@@ -1,6 +1,6 @@
 --!veena 2
--- Reads the changes that are already in flight: counts them at their targets, aborts those that cannot finish, and
--- removes the replicas that they leave over. The core aborts those that stall.
+-- Reads the changes that are already in flight: counts them at their targets, aborts those that cannot finish or are
+-- no longer needed, and removes the replicas that they leave over. The core aborts those that stall.
 
 local budget = require "engine.budget"
 local changes = require "engine.changes"
@@ -11,6 +11,8 @@ local flight = {}
 
 ---@class engine.Flight
 ---@field is_copying table<engine.Partition, boolean>
+---@field may_abort_repair? boolean a repair replaces a replica whose member is alive, and may stay
+---@field has_drain boolean a member is draining
 ---@field is_leaving table<engine.Member, boolean> the draining members from which a move is in flight
 
 ---The view lists the partition at both members. The target's report may include part of it, which errs towards safety.
@@ -56,6 +58,9 @@ local function continue(plan, move, replica)
   end
   local done = replica and replica.leo or p.record.progress and p.record.progress.copied_bytes or 0
   slots.continue(plan, move, list, done)
+  if plan.held then
+    require("engine.rule_calls").add_move(plan, move, replica and replica.cause or p.record.move_cause or "unknown")
+  end
 end
 
 ---A draining member may receive the replica of another one while no other member could.
@@ -122,6 +127,21 @@ local function why_no_source(plan, p)
   return "no replica is left to copy from"
 end
 
+---The model counts the old replica as gone, so its member looks empty. The balance must not fill it while the repair
+---may yet be aborted.
+---@type fun(plan: engine.Plan, move: engine.Move, replica: engine.Replica): string?
+local function why_needless(plan, move, replica)
+  local needless = require "engine.needless"
+  if not needless.may_end(plan, move, replica) then
+    return nil
+  end
+  plan.flight.may_abort_repair = true
+  if needless.are_others_working(plan, move.p) then
+    return ("the replica on %s is in sync again"):format(move.from.id)
+  end
+  return nil
+end
+
 ---Reviews the new replicas of a replicated partition.
 ---@type fun(plan: engine.Plan, p: engine.Partition)
 local function review_copies(plan, p)
@@ -131,6 +151,7 @@ local function review_copies(plan, p)
       local from = plan.by_id[r.replaces]
       local to = plan.by_id[r.id]
       local why = why_aborted(plan, p, r.replaces, r.id, why_no_source(plan, p))
+        or r.cause == "repair" and from and from.alive and why_needless(plan, { p = p, from = from, to = to }, r)
       reserve(plan, p, to) -- After an abort, the slot becomes free in the next pass.
       if why then
         model.account(p, to, -1)
@@ -150,7 +171,7 @@ end
 local function hand_over(plan, p)
   local best = require("engine.successor").choose(plan, p)
   if best and plan.slots.transfers > 0 and p.leader.responsive then
-    changes.transfer(plan, p, best, ("the replica on %s has been replaced"):format(p.leader.id))
+    changes.hand_over(plan, p, best, ("the replica on %s has been replaced"):format(p.leader.id))
   end
 end
 
@@ -212,9 +233,20 @@ local function review_surplus(plan, p)
   end
 end
 
+---@type fun(plan: engine.Plan): boolean
+local function has_draining_member(plan)
+  local members = plan.members
+  for i = 1, #members do
+    if members[i].draining then
+      return true
+    end
+  end
+  return false
+end
+
 ---@type fun(plan: engine.Plan)
 function flight.review_moves(plan)
-  plan.flight = { is_copying = {}, is_leaving = {} }
+  plan.flight = { is_copying = {}, is_leaving = {}, has_drain = has_draining_member(plan) }
   for _, a in ipairs(plan.cluster:moves()) do
     review_move(plan, model.partition(plan, a.topic, a.partition, a))
   end

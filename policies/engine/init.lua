@@ -78,6 +78,12 @@ function engine.extend_layout(layout, ...)
   return { params = layout.params, check_params = layout.check_params, goals = list_goals }
 end
 
+---Returns a rebalance policy that runs the given one under rules, and shares its parameters.
+---@type fun(policy: table, ...: table): table
+function engine.extend_rebalance(policy, ...)
+  return require("engine.move_rules").extend(policy, ...)
+end
+
 ---Gives a liveness policy the function `with`, which returns a policy with more rules. Returns the policy.
 ---@type fun(policy: table): table
 function engine.extensible_liveness(policy)

@@ -218,7 +218,7 @@ local function relieve(plan, m)
         local p = model.partition(plan, entry.topic, entry[i])
         local to = not successor.why_fixed(p) and successor.choose(plan, p)
         if to and not fleet.is_newer(to, m) then
-          changes.transfer(plan, p, to, m.id .. " is cordoned")
+          changes.hand_over(plan, p, to, m.id .. " is cordoned")
         end
       end
     end

@@ -61,7 +61,7 @@ return function(request)
       cluster:outcome{ state = "unknown_goal" }
       return {}, problem
     end
-    planner.repair_and_drain(plan)
+    planner.repair_and_drain(plan, selected)
     for _, goal in ipairs(selected) do
       is_selected[goal] = true
       planner.move_forbidden(plan, goal)

@@ -21,15 +21,26 @@ local needs = {}
 ---@field awaited? table<engine.Member, engine.Wait> the absent members that it may choose, and then wait for
 ---@field met table<engine.Waiver, boolean> the checks that have ruled out a target, and could be waived
 ---@field waived table<engine.Waiver, boolean>
+---@field list? any the key of its list
+---@field goal? engine.Goal the goal that asks for a rebuild
 
 ---@class engine.Queue
 ---@field drafts engine.Draft[] the needs that have a target, in the order in which they get slots
 ---@field need_of table<engine.Partition, engine.Need> the same by partition
 ---@field slots integer how many of them can start
 ---@field lookahead? number how many more to draft, instead of LOOKAHEAD
+---@field spare integer how many more again, to replace those that rules hold back
+---@field list? any the key of the list that is being read
 ---@field targets engine.Member[]
 ---@field rankings table<string, engine.TargetRanking> the targets, in the order of each measure
 ---@field drains? engine.Drains
+
+---Partitions whose needs have the same risk, such as those of one drain.
+---@class engine.NeedList
+---@field key any the same value each time that a pass reads this list
+---@field kind string that of the needs' causes
+---@field each fun(visit: engine.Visitor) visits the partitions, until the visitor returns true
+---@field find_need fun(p: engine.Partition): engine.Need? what the rules are asked about
 
 needs.LOOKAHEAD = 24 -- drafts beyond the free slots
 
@@ -42,12 +53,12 @@ end
 
 ---@type fun(plan: engine.Plan): engine.Queue
 function needs.new_queue(plan)
-  return { drafts = {}, need_of = {}, slots = slots.free(plan), targets = plan.eligible, rankings = {} }
+  return { drafts = {}, need_of = {}, slots = slots.free(plan), spare = 0, targets = plan.eligible, rankings = {} }
 end
 
 ---@type fun(plan: engine.Plan, queue: engine.Queue): boolean
 function needs.wants_more(plan, queue)
-  return plan.budget.work > 0 and #queue.drafts < queue.slots + (queue.lookahead or needs.LOOKAHEAD)
+  return plan.budget.work > 0 and #queue.drafts < queue.slots + (queue.lookahead or needs.LOOKAHEAD) + queue.spare
 end
 
 local wants_more = needs.wants_more
@@ -102,7 +113,7 @@ function needs.each_held(plan, queue, m, visit)
   end)
 end
 
----Calls `visit` for the partitions in `listed` until the queue is full.
+---Calls `visit` for the partitions in `listed` until it returns true or the queue is full.
 ---@type fun(plan: engine.Plan, queue: engine.Queue, listed: engine.Sample, visit: engine.Visitor)
 function needs.each_listed(plan, queue, listed, visit)
   local is_skipped = {}
@@ -112,10 +123,35 @@ function needs.each_listed(plan, queue, listed, visit)
     end
     local p = not is_skipped[at.topic] and model.find(plan, at.topic, at.partition)
     if p then
-      visit(p)
+      if visit(p) then
+        return
+      end
       is_skipped[at.topic] = should_skip_topic(plan, p)
     end
   end
+end
+
+---Calls `visit` for the partitions of the list, in the order that the rules give them. A list of which the rules have
+---held much is left for the next pass, so that the later lists get their turn.
+---@type fun(plan: engine.Plan, queue: engine.Queue, list: engine.NeedList, visit: engine.Visitor)
+function needs.each_in_list(plan, queue, list, visit)
+  queue.list = list.key
+  if not plan.held then
+    list.each(visit)
+    return
+  elseif (plan.held.in_list[list.key] or 0) >= require("engine.held").LIST_MAX or not wants_more(plan, queue) then
+    return
+  end
+  local is_visited = {}
+  if plan.rule_calls.set.urgency[list.kind] then
+    for _, p in ipairs(require("engine.urgency").sort(plan, list)) do
+      if not wants_more(plan, queue) or visit(p) then
+        return
+      end
+      is_visited[p] = true
+    end
+  end
+  list.each(function(p) return not is_visited[p] and visit(p) end)
 end
 
 return needs

@@ -197,6 +197,10 @@ function objections.to_move(plan, p, from, to, back, need, is_partner)
   if to.unreported and not may_lack_report(plan, to, need) then
     return obstacles.UNREPORTED
   end
+  if plan.asks_rules and not is_partner
+    and require("engine.held").refuse(plan, { { p = p, from = from, to = to } }, plan.cause) then
+    return obstacles.HELD
+  end
   if plan.groups and from and not is_partner and (need or plan).cause.waits_for.partners then
     return object_to_group(plan, p, from, to, back)
   end

@@ -18,11 +18,13 @@ obstacles.DEGRADED = { code = "degraded" }
 obstacles.OUT_OF_SYNC = { code = "out_of_sync" }
 obstacles.MIN_IN_SYNC = { code = "min_in_sync" }
 obstacles.RELATED = { code = "related" }
+obstacles.HELD = { code = "held" }
 obstacles.UNMOVED = { code = "unmoved" }
 
 -- The members
 obstacles.NO_TARGET = { code = "no_target" }
 obstacles.NO_BETTER_REPLICA = { code = "no_better_replica" }
+obstacles.MEMBER_SHARE = { code = "member_share" }
 obstacles.STOPPED = { code = "stopped" }
 obstacles.SILENT = { code = "silent" }
 obstacles.AVOIDED = { code = "avoided" }

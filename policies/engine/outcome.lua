@@ -10,6 +10,10 @@ local outcome = {}
 ---@field wait? engine.Wait the first thing that the pass waits for
 ---@field awaited? engine.Wait the member that a drain waits for
 ---@field settling? engine.Member a member whose reports do not show the recent moves yet
+---@field postponed engine.Postponed[] the first moves that were due and have not started
+---@field is_postponed table<string, boolean> the names of the partitions that a rule has held, by cause
+---@field holds engine.Hold[] for each rule and cause
+---@field held_drains? table<engine.Member, { p: engine.Partition, refusal: engine.Refusal }> the first of each
 ---@field unfinished_goal? engine.Goal the first goal that has run out of work
 
 ---@class engine.Note
@@ -22,9 +26,67 @@ local outcome = {}
 ---@field code string
 ---@field [integer] any
 
+---@class engine.Postponed
+---@field topic string
+---@field partition integer
+---@field cause string
+---@field obstacle? engine.Obstacle
+---@field refusal? engine.Refusal
+
+---The moves of one cause that one rule holds back. The other fields describe the first of them.
+---@class engine.Hold
+---@field count integer
+---@field cause string
+---@field refusal engine.Refusal
+---@field topic string
+---@field partition integer
+
+local POSTPONED_MAX = 1000
+
 ---@return engine.Outcome
 function outcome.new()
-  return { obstacles = {}, notes = {}, planned_by = {} }
+  return { obstacles = {}, notes = {}, planned_by = {}, postponed = {}, is_postponed = {}, holds = {} }
+end
+
+---Records what keeps a partition's move from starting, for `veena why`. Half of the list is kept for the rules.
+---@type fun(plan: engine.Plan, p: engine.Partition, cause: string, obstacle: engine.Obstacle)
+function outcome.postpone(plan, p, cause, obstacle)
+  local list = plan.outcome.postponed
+  if #list < POSTPONED_MAX // 2 then
+    list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle }
+  end
+end
+
+---@type fun(holds: engine.Hold[], p: engine.Partition, cause: string, refusal: engine.Refusal): engine.Hold
+local function find_hold(holds, p, cause, refusal)
+  for _, hold in ipairs(holds) do
+    if hold.cause == cause and hold.refusal.rule == refusal.rule then
+      return hold
+    end
+  end
+  table.insert(holds, { count = 0, cause = cause, refusal = refusal, topic = p.topic, partition = p.partition })
+  return holds[#holds]
+end
+
+---Records that a rule holds back the move. Several searches may come upon one partition, which counts once.
+---@type fun(plan: engine.Plan, move: engine.Move|engine.Need, cause: string, refusal: engine.Refusal)
+function outcome.hold(plan, move, cause, refusal)
+  local record = plan.outcome
+  local p = move.p
+  local name = ("%s %s/%d"):format(cause, p.topic, p.partition)
+  if record.is_postponed[name] then
+    return
+  end
+  record.is_postponed[name] = true
+  local hold = find_hold(record.holds, p, cause, refusal)
+  hold.count = hold.count + 1
+  if #record.postponed < POSTPONED_MAX then
+    table.insert(record.postponed, { topic = p.topic, partition = p.partition, cause = cause, refusal = refusal })
+  end
+  if cause == "drain" or cause == "repair" and move.from and move.from.draining then
+    record.held_drains = record.held_drains or {}
+    record.held_drains[move.from] = record.held_drains[move.from] or { p = p, refusal = refusal }
+  end
 end
 
 ---Records that the current step has planned this many changes, also in the decision's log.

@@ -2,9 +2,9 @@
 -- Runs one pass of the rebalance, in five stages:
 --
 --   1. Read    the members, the disks and the moves in flight   fleet, survey, disks, flight
---   2. List    the replicas that have to move, as needs         constraints, repairs, drains, enforce, disks
+--   2. List    the replicas that have to move, as needs         constraints, risks, repairs, drains, enforce, disks
 --   3. Search  for their targets, or for a better balance       drafts; even, pick, load, counts, leaders, returns
---   4. Admit   each change, within the limits                   changes, slots
+--   4. Admit   each change, within the limits and the rules     changes, slots, held
 --   5. Report  the intents, or why there are none               outcome, report
 --
 -- Stages 2 to 4 run once for each *step*: first for repairs and drains, and then for each goal of the layout. A step
@@ -33,7 +33,11 @@ local planner = {}
 ---@field slots engine.Slots
 ---@field outcome engine.Outcome
 ---@field flight engine.Flight
----@field repairs? engine.Repairs
+---@field risks? engine.Risks
+---@field rebuilds_first table<engine.Goal, boolean> the goals whose rebuilds have joined the first step
+---@field rule_calls? engine.RuleCalls set if the policy has rules
+---@field held? engine.Held set if the policy has rules
+---@field repairs_only? boolean the core has fallen back from a policy whose rules have failed
 ---@field batch? engine.Batch owned by worklist.lua
 ---@field positions table<engine.Goal, integer>
 ---@field has_load? boolean a partition has been reported
@@ -53,6 +57,7 @@ local planner = {}
 ---@field cause engine.Cause that of its changes, unless a need has its own
 ---@field plans_transfers? boolean
 ---@field seeks_exchange? boolean each candidate is half of an exchange, which keeps the counts; see counts.lua
+---@field asks_rules? boolean a rule that would hold a candidate objects to it; see held.lua
 ---@field fills? table<string, boolean> balancing moves replicas only to these members; see minimal.lua
 ---@field keeps_unmoved? boolean only partitions that have moved may change their leader; see minimal.lua
 
@@ -71,7 +76,7 @@ local FILLS_MEMBERS = { load = true, replicas = true, topics = true }
 ---@type fun(cluster: table, params: table?, extra: engine.Extra?): engine.Intent[], string
 function planner.run(cluster, params, extra)
   local plan = planner.begin(cluster, params, extra)
-  planner.repair_and_drain(plan)
+  planner.repair_and_drain(plan, plan.goals)
   for _, goal in ipairs(plan.goals) do
     planner.move_forbidden(plan, goal)
   end
@@ -79,6 +84,18 @@ function planner.run(cluster, params, extra)
     planner.improve(plan, goal)
   end
   return planner.finish(plan)
+end
+
+---@type engine.RuleSet?
+local active_rules
+
+---Calls a policy's function `plan`, so that every pass which it begins obeys the rules.
+---@type fun(rules: engine.RuleSet, plan: function, cluster: table): engine.Intent[], string
+function planner.run_with_rules(rules, plan, cluster)
+  active_rules = rules
+  local intents, reason = plan(cluster)
+  active_rules = nil
+  return intents, reason
 end
 
 -- ---- stage 1: read ----
@@ -91,6 +108,8 @@ function planner.start_pass(plan)
   plan.is_restoring = overview.is_restoring
   plan.has_held_partitions = overview.has_held_partitions
   plan.protects_logs = overview.protects_logs
+  plan.repairs_only = overview.repairs_only
+  plan.rebuilds_first = {}
   plan.intents = {}
   plan.slots = slots.new(plan)
   plan.outcome = outcome.new()
@@ -99,6 +118,9 @@ function planner.start_pass(plan)
   plan.positions = {}
   for position, goal in ipairs(plan.goals) do
     plan.positions[goal] = position
+  end
+  if active_rules and not overview.ignores_rules then
+    require("engine.held").start(plan, active_rules)
   end
 end
 
@@ -253,12 +275,18 @@ local function run_step(plan, goal, position, run, is_transfers, cause)
   if not cause.is_urgent then
     survey.read(plan)
   end
+  if plan.held then
+    require("engine.held").begin_step(plan)
+  end
   if is_transfers then
     survey.set_slices(plan, plan.slots.transfers // TRANSFERS_PER_SLOT)
     run(plan)
     survey.set_slices(plan, plan.slots.moves)
   else
     run(plan)
+  end
+  if plan.held then
+    require("engine.held").end_step(plan)
   end
   if #plan.intents > planned then
     outcome.count_changes(plan, #plan.intents - planned)
@@ -274,10 +302,18 @@ local function run_step(plan, goal, position, run, is_transfers, cause)
   plan.plans_transfers = nil
 end
 
----Adds missing replicas, returns replicas to their pool, replaces dead ones, and empties the draining members.
----@type fun(plan: engine.Plan)
-function planner.repair_and_drain(plan)
-  run_step(plan, plan.goals[1], 1, constraints.run)
+---Replaces lost, dead and stalled replicas, returns replicas to their pool, and empties the draining members. The dead
+---replicas that a goal of the list forbids are among the repairs. Policies up to 0.6.0 pass none, and may skip that goal.
+---@type fun(plan: engine.Plan, rebuilding: engine.Goal[]?)
+function planner.repair_and_drain(plan, rebuilding)
+  local hard_goals = {}
+  for _, goal in ipairs(rebuilding or {}) do
+    if goal.is_hard then
+      table.insert(hard_goals, goal)
+      plan.rebuilds_first[goal] = true
+    end
+  end
+  run_step(plan, plan.goals[1], 1, function() constraints.run(plan, hard_goals) end)
 end
 
 ---@type fun(plan: engine.Plan): boolean

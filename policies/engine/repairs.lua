@@ -1,162 +1,154 @@
 --!veena 2
--- Lists the repairs in order of risk: first the partitions that reject writes, and then those with the fewest working
--- replicas. A repair replaces a replica that is lost, is on a member that has been given up, or has stalled.
+-- Lists the repairs in order of risk. A repair replaces a replica that is lost, dead or stalled, whether a parameter,
+-- a drain or a goal has asked for that.
 
 local budget = require "engine.budget"
 local causes = require "engine.causes"
 local drafts = require "engine.drafts"
 local model = require "engine.model"
 local needs = require "engine.needs"
+local risks = require "engine.risks"
 local search = require "engine.search"
 local slots = require "engine.slots"
 
 local repairs = {}
 
----Partitions of the same risk. A large group is a sample, which differs in each pass.
----@class engine.RiskGroup: engine.Sample
----@field rejects_writes boolean
----@field working integer the replicas that each of them has in sync
+---Which repairs a step lists.
+---@class engine.RepairScope
+---@field goals engine.Goal[] those whose rebuilds it lists
+---@field only_goals? boolean it lists nothing else
 
----@class engine.Repairs
----@field groups engine.RiskGroup[] the most endangered first
----@field is_given_up table<engine.Member, boolean>
----@field stalled table<string, engine.StalledReplica[]> by the partition's name
+local CAUSES = causes.BY_NAME
 
----@class engine.StalledReplica: engine.PartitionName
----@field id string
----@field stalled_s integer
-
-local REPAIR = causes.BY_NAME.repair
-
----@type fun(at: engine.PartitionName|engine.Partition): string
-local function name_of(at)
-  return at.topic .. "/" .. at.partition
-end
-
----@type fun(a: engine.RiskGroup, b: engine.RiskGroup): boolean
-local function is_riskier(a, b)
-  if a.rejects_writes ~= b.rejects_writes then
-    return a.rejects_writes
-  end
-  return a.working < b.working
-end
-
----@type fun(plan: engine.Plan, groups: engine.RiskGroup[], p: engine.Partition)
-local function add_to_group(plan, groups, p)
-  local working = model.count_working(plan, p)
-  local rejects_writes = model.rejects_writes(plan, p)
-  for _, group in ipairs(groups) do
-    if group.working == working and group.rejects_writes == rejects_writes then
-      table.insert(group, p)
-      return
+---Returns the need to rebuild the dead or stalled replica on `m`, if one of the goals forbids it.
+---@type fun(plan: engine.Plan, goals: engine.Goal[], p: engine.Partition, m: engine.Member): engine.Need?
+function repairs.find_rebuild(plan, goals, p, m)
+  for _, goal in ipairs(goals) do
+    if goal.is_hard and m ~= p.leader and goal.forbids(plan, p, m, m) then
+      local problem = goal.problem or ("is forbidden by the goal " .. goal.name)
+      local need = needs.new(p, m, causes.rebuild_for(goal), m.id .. " " .. problem)
+      need.goal = goal
+      return need
     end
   end
-  table.insert(groups, { p, working = working, rejects_writes = rejects_writes })
-  table.sort(groups, is_riskier)
+  return nil
 end
 
----A replica that does not catch up is as good as dead, although its member sends heartbeats.
----@type fun(plan: engine.Plan, record: engine.Repairs)
-local function add_stalled(plan, record)
-  for _, replica in ipairs(plan.cluster:stalled(plan.options.replace_dead_after_s)) do
-    local name = name_of(replica)
-    if not record.stalled[name] then
-      record.stalled[name] = {}
-      add_to_group(plan, record.groups, model.partition(plan, replica.topic, replica.partition))
-    end
-    table.insert(record.stalled[name], replica)
+---@type fun(plan: engine.Plan, scope: engine.RepairScope, p: engine.Partition, m: engine.Member): engine.Need?
+local function find_need_of_member(plan, scope, p, m)
+  local record = plan.risks
+  local cause = not scope.only_goals and record.causes[m]
+  if cause == CAUSES.drain_repair then
+    return needs.new(p, m, cause, m.id .. " is draining")
+  elseif cause then
+    return needs.new(p, m, cause, ("%s has been dead for %d s"):format(m.id, m.silent_s // 1))
+  elseif record.is_candidate[m] then
+    return repairs.find_rebuild(plan, scope.goals, p, m)
   end
+  return nil
 end
 
----Finds the partitions that need a repair, once in a pass.
----@type fun(plan: engine.Plan): engine.Repairs
-function repairs.read(plan)
-  if plan.repairs then
-    return plan.repairs
-  end
+---@param plan engine.Plan
+---@param scope engine.RepairScope
+---@param p engine.Partition
+---@param replica engine.StalledReplica
+---@return engine.Need?
+function repairs.find_need_of_stalled(plan, scope, p, replica)
   local limit = plan.options.replace_dead_after_s
-  local is_given_up = {}
-  local ids = {}
-  if limit > 0 then
-    for _, m in ipairs(plan.members) do
-      if not (m.alive or m.awaits_verdict or m.draining or m.maintenance) and m.silent_s >= limit then
-        is_given_up[m] = true
-        table.insert(ids, m.id)
-      end
-    end
+  local m = plan.by_id[replica.id]
+  if not (m and model.holds(p, m)) then
+    return nil
+  elseif not scope.only_goals and limit > 0 and replica.stalled_s >= limit then
+    local reason = ("its replica on %s has made no progress for %d s"):format(m.id, replica.stalled_s)
+    return needs.new(p, m, CAUSES.repair, reason)
+  elseif not scope.only_goals and m.draining and not m.is_trial then
+    return needs.new(p, m, CAUSES.drain_repair, m.id .. " is draining")
+  elseif not causes.is_held(plan, CAUSES.rebuild) then
+    return repairs.find_rebuild(plan, scope.goals, p, m)
   end
-  local record = { groups = plan.cluster:at_risk(ids, #plan.members, plan.seed), is_given_up = is_given_up,
-    stalled = {} }
-  if limit > 0 then
-    add_stalled(plan, record)
-  end
-  plan.repairs = record
-  return record
+  return nil
 end
 
 ---Returns the repairs that the partition needs. Only one of them can start at a time.
----@type fun(plan: engine.Plan, record: engine.Repairs, p: engine.Partition): engine.Need[]
-local function list_needs_of(plan, record, p)
+---@type fun(plan: engine.Plan, scope: engine.RepairScope, p: engine.Partition): engine.Need[]
+local function list_needs_of(plan, scope, p)
   local list = {}
   local count = #p.record.replicas
   local wanted = plan.topics[p.topic].replicas
-  if count < wanted and count < #plan.members and not p.record.raised then
-    table.insert(list, needs.new(p, nil, REPAIR, ("has %d of %d replicas"):format(count, wanted)))
+  if count < wanted and count < #plan.members and not (p.record.raised or scope.only_goals) then
+    table.insert(list, needs.new(p, nil, CAUSES.repair, ("has %d of %d replicas"):format(count, wanted)))
   end
   for _, m in ipairs(p.members) do
-    if record.is_given_up[m] then
-      table.insert(list, needs.new(p, m, REPAIR, ("%s has been dead for %d s"):format(m.id, m.silent_s // 1)))
-    end
+    list[#list + 1] = find_need_of_member(plan, scope, p, m)
   end
-  for _, replica in ipairs(next(record.stalled) and record.stalled[name_of(p)] or {}) do
-    local from = plan.by_id[replica.id]
-    if from then
-      local reason = ("its replica on %s has made no progress for %d s"):format(replica.id, replica.stalled_s)
-      table.insert(list, needs.new(p, from, REPAIR, reason))
-    end
+  for _, replica in ipairs(risks.list_stalled(plan.risks, p)) do
+    list[#list + 1] = repairs.find_need_of_stalled(plan, scope, p, replica)
   end
   return list
 end
 
----Calls `visit` for the partitions of each group in turn, until the queue is full. A group whose repairs find no
----target must not use up the work of the next ones, so these get a new allowance, each half as large as the last.
----@type fun(plan: engine.Plan, queue: engine.Queue, groups: engine.RiskGroup[], visit: engine.Visitor)
-function repairs.each_by_risk(plan, queue, groups, visit)
+---Drafts the first of the partition's repairs that has a target. The report lists the obstacle of a rebuild under its
+---goal.
+---@type fun(plan: engine.Plan, queue: engine.Queue, scope: engine.RepairScope, p: engine.Partition)
+local function draft_repair(plan, queue, scope, p)
+  local planning = plan.goal
+  for _, need in ipairs(list_needs_of(plan, scope, p)) do
+    plan.goal = need.goal or planning
+    local obstacle = drafts.add(plan, queue, need)
+    plan.goal = planning
+    if not obstacle then
+      return
+    end
+  end
+end
+
+---The dead members that no goal forbids must not use up the work, so they get half of what is left. The goal's own
+---step finds what that misses.
+---@type fun(plan: engine.Plan, queue: engine.Queue, scope: engine.RepairScope, group: engine.RiskGroup): engine.NeedList
+local function describe_group(plan, queue, scope, group)
+  local function each(visit)
+    local reserve = plan.budget.work / 2
+    local is_done = false
+    for _, sample in ipairs(group) do
+      if not (is_done or sample.is_for_goals and not scope.goals[1]) then
+        needs.each_listed(plan, queue, sample, function(p)
+          is_done = sample.is_for_goals and plan.budget.work < reserve or visit(p)
+          return is_done
+        end)
+      end
+    end
+  end
+  local function find_need(p)
+    return list_needs_of(plan, scope, p)[1]
+  end
+  return { key = group, kind = "repair", each = each, find_need = find_need }
+end
+
+---Lists the groups in turn, until the queue is full. A group whose repairs find no target must not use up the work of
+---the next ones, so these get a new allowance, each half as large as the last.
+---@type fun(plan: engine.Plan, queue: engine.Queue, scope: engine.RepairScope)
+function repairs.list_needs(plan, queue, scope)
+  local groups = risks.read(plan).groups
   local allowance = budget.ALLOWANCE
   local drafts_from = {}
   ---The repairs of one source must not fill the queue, because only its share of them can start.
   ---@type engine.Visitor
-  local function visit_within_share(p)
+  local function visit(p)
     local source = p.leader or p
     local before = #queue.drafts
-    if not slots.exceeds_share(plan, drafts_from[source] or 0) then
-      visit(p)
+    if not (p.busy or slots.exceeds_share(plan, (drafts_from[source] or 0) - queue.spare)) then
+      draft_repair(plan, queue, scope, p)
       drafts_from[source] = (drafts_from[source] or 0) + #queue.drafts - before
     end
   end
   for i, group in ipairs(groups) do
-    needs.each_listed(plan, queue, group, visit_within_share)
+    needs.each_in_list(plan, queue, describe_group(plan, queue, scope, group), visit)
     if plan.budget.work <= 0 and i < #groups then
       allowance = allowance // 2
       search.renew(plan)
       budget.set_left(plan.budget, allowance)
     end
   end
-end
-
----@type engine.NeedSource
-function repairs.list_needs(plan, queue)
-  local record = repairs.read(plan)
-  repairs.each_by_risk(plan, queue, record.groups, function(p)
-    if p.busy then
-      return
-    end
-    for _, need in ipairs(list_needs_of(plan, record, p)) do
-      if not drafts.add(plan, queue, need) then
-        return
-      end
-    end
-  end)
 end
 
 return repairs

@@ -13,6 +13,7 @@ local report = {}
 ---@alias engine.State
 ---| "planned"    # The pass has intents.
 ---| "moving"     # It has none, because moves are in flight.
+---| "held"       # It has none, because the policy's rules hold moves back.
 ---| "no_members" # No member is eligible.
 ---| "waiting"    # Time alone will end the wait.
 ---| "searching"  # Further passes may find a change.
@@ -44,6 +45,8 @@ local OBSTACLES = {
   min_in_sync = "min_in_sync",
   related = "related topics",
   unmoved = "$partitions that have not moved",
+  held = "the policy's rules",
+  member_share = "the share of the move slots that its source or target already has",
   no_target = "too few $members",
   no_better_replica = "the lack of a better replica",
   stopped = "stopped $members",
@@ -104,6 +107,15 @@ local function describe_wait(words, wait)
   return phrase(words, WAITS[wait.code], table.unpack(wait))
 end
 
+---@type fun(refusal: engine.Refusal, subject: string): string
+local function describe_refusal(refusal, subject)
+  local text = ("the rule %s holds back %s"):format(refusal.rule, subject)
+  if refusal.reason then
+    return ("%s: %s"):format(text, refusal.reason)
+  end
+  return text
+end
+
 -- ---- the status of a drain ----
 
 ---Returns the code and the message of each obstacle, as the status of a drain shows them.
@@ -147,6 +159,57 @@ end
 function report.waiting_drain(plan, m, to, wait)
   local message = ("%s, or until %s is cordoned"):format(describe_wait(WORDS.released, wait), to.id)
   plan.cluster:blocked(m.id, "waiting", message)
+end
+
+---A drain that a rule only slows down is not waiting.
+---@type fun(plan: engine.Plan)
+local function report_held_drains(plan)
+  for _, m in ipairs(plan.members) do
+    local first = plan.outcome.held_drains[m]
+    if first and not (plan.flight.is_leaving[m] or plan.slots.leaving_bytes[m]) then
+      local subject = ("the move of %s/%d"):format(first.p.topic, first.p.partition)
+      plan.cluster:blocked(m.id, "waiting", describe_refusal(first.refusal, subject))
+    end
+  end
+end
+
+-- ---- the queue ----
+
+---@type fun(words: engine.Words, postponed: engine.Postponed): table
+local function describe_postponed(words, postponed)
+  local wait = { topic = postponed.topic, partition = postponed.partition, cause = postponed.cause }
+  local obstacle = postponed.obstacle
+  if postponed.refusal then
+    wait.code = "rule"
+    wait.rule = postponed.refusal.rule
+    wait.reason = describe_refusal(postponed.refusal, "it")
+  elseif obstacle == obstacles.MAX_MOVES then
+    wait.code = "no_slot"
+    wait.reason = "no move slot is free"
+  elseif obstacle then
+    wait.code = obstacle.code
+    wait.reason = "it is blocked by " .. report.name_obstacle(obstacle, words)
+  end
+  return wait
+end
+
+---@type fun(plan: engine.Plan, words: engine.Words): table
+local function describe_queue(plan, words)
+  local queue = { repairs = 0, repair_bytes = 0, drains = 0, drain_bytes = 0, sources = {} }
+  local risks = require("engine.risks").read(plan)
+  if plan.flight.has_drain or risks.groups[1] or next(risks.causes) then
+    queue = require("engine.backlog").count(plan)
+  end
+  queue.waits = {}
+  queue.rules = {}
+  for i, postponed in ipairs(plan.outcome.postponed) do
+    queue.waits[i] = describe_postponed(words, postponed)
+  end
+  for i, hold in ipairs(plan.outcome.holds) do
+    queue.rules[i] = { name = hold.refusal.rule, cause = hold.cause, count = hold.count, topic = hold.topic,
+      partition = hold.partition, reason = hold.refusal.reason }
+  end
+  return queue
 end
 
 -- ---- the plan ----
@@ -195,6 +258,26 @@ local function classify_notes(notes)
   return "limited"
 end
 
+---Names each rule once. A balance is uneven while its moves are held, so only the other goals' notes follow.
+---@type fun(words: engine.Words, record: engine.Outcome): string
+local function describe_holds(words, record)
+  local parts = {}
+  local is_named = {}
+  for _, hold in ipairs(record.holds) do
+    if not is_named[hold.refusal.rule] then
+      is_named[hold.refusal.rule] = true
+      local subject = ("%s/%d (%s)"):format(hold.topic, hold.partition, hold.cause)
+      table.insert(parts, describe_refusal(hold.refusal, subject))
+    end
+  end
+  for _, note in ipairs(record.notes) do
+    if not IS_BALANCE[note.goal.balances] and note.obstacle ~= obstacles.IN_FLIGHT then
+      table.insert(parts, describe_notes(words, { note }))
+    end
+  end
+  return "held: " .. table.concat(parts, "; ")
+end
+
 ---Returns the state of the pass and its sentence. The first case that applies counts.
 ---@type fun(plan: engine.Plan, unexamined: integer, words: engine.Words): engine.State, string
 local function conclude(plan, unexamined, words)
@@ -205,7 +288,9 @@ local function conclude(plan, unexamined, words)
   elseif record.awaited and slots.moving == 0 then
     return "waiting", "waiting: " .. describe_wait(words, record.awaited)
   elseif slots.moving > 0 or slots.moves <= 0 then
-    return "moving", ("%d moves are in flight"):format(slots.moving - slots.deferred)
+    return "moving", ("%d moves are in flight"):format(slots.moving - #slots.deferred)
+  elseif record.holds[1] then
+    return "held", describe_holds(words, record)
   elseif not plan.eligible[1] then
     return "no_members", phrase(words, "no $member can take $partitions")
   end
@@ -255,8 +340,11 @@ function report.finish(plan, unexamined)
   elseif notes[1] or words == WORDS.workers then
     summary = select(2, conclude(plan, unexamined, words))
   end
+  if plan.outcome.held_drains then
+    report_held_drains(plan)
+  end
   plan.cluster:outcome{ state = state, reason = reason, summary = summary, obstacles = list_obstacles(notes, words),
-    planned_by = plan.outcome.planned_by }
+    planned_by = plan.outcome.planned_by, queue = describe_queue(plan, words) }
   return reason
 end
 

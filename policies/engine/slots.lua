@@ -10,14 +10,14 @@
 -- share *defers* it: the change counts as made, but does not start in this pass. Use that for a limit which depends on
 -- the target, because any other target would be a worse choice, and cost a second move later.
 --
--- To add a limit that defers, count in `count_copy`, which sees every copy in flight, and test in `must_defer`.
--- Let a change that is larger than the limit start while nothing else counts against it, or it would wait for ever.
+-- Any further limit is a rule of the policy; see held.lua.
 -- A repair displaces other moves only for max_moves and the member share; see `displace`.
 --
 -- The core checks max_moves and max_transfers again, and paces the moves of shards, whatever a policy plans.
 -- pacing.lua keeps that from breaking up a change.
 
 local obstacles = require "engine.obstacles"
+local outcome = require "engine.outcome"
 
 local slots = {}
 
@@ -26,7 +26,9 @@ local slots = {}
 ---@field transfers integer the free slots for leadership transfers
 ---@field bytes number the size of the moves in flight, planned and deferred
 ---@field moving integer the number of those moves, and of replacements that await their handover
----@field deferred integer how many of them are deferred
+---@field deferred engine.Move[] those of them that are deferred
+---@field leaving_bytes table<engine.Member, number> the size of the replicas that start to leave each member
+---@field restoring integer the repairs of lost replicas that start
 ---@field is_reserved? boolean a deferred or displacing move needs the slots that become free
 ---@field member_share number
 ---@field copies table<engine.Member, integer> the copies in flight to or from each member
@@ -50,8 +52,8 @@ function slots.new(plan)
   if #plan.members > 2 then
     member_share = math.max(1, max_moves * 3 // 4)
   end
-  return { moves = max_moves, transfers = transfers, bytes = 0, moving = 0, deferred = 0, member_share = member_share,
-    copies = {}, optional = {}, needed = {}, group = plan.cluster:pacing() }
+  return { moves = max_moves, transfers = transfers, bytes = 0, moving = 0, deferred = {}, leaving_bytes = {},
+    restoring = 0, member_share = member_share, copies = {}, optional = {}, needed = {}, group = plan.cluster:pacing() }
 end
 
 ---Returns the free slots for the kind of change that the current step plans.
@@ -172,17 +174,24 @@ function slots.await_handover(plan)
   plan.slots.moving = plan.slots.moving + 1
 end
 
----@type fun(plan: engine.Plan, move: engine.Move)
-function slots.start(plan, move)
+---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause)
+function slots.start(plan, move, cause)
+  local record = plan.slots
   slots.occupy(plan, move.p)
   count_copy(plan, move, 1)
+  if move.from then
+    record.leaving_bytes[move.from] = (record.leaving_bytes[move.from] or 0) + move.p.bytes
+  elseif cause.kind == "repair" then
+    record.restoring = record.restoring + 1
+  end
 end
 
 ---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause)
 function slots.defer(plan, move, cause)
   local record = plan.slots
   slots.occupy(plan, move.p)
-  record.deferred = record.deferred + 1
+  table.insert(record.deferred, move)
+  outcome.postpone(plan, move.p, cause.kind, obstacles.MEMBER_SHARE)
   record.is_reserved = true
   if cause.is_urgent then
     record.moves = record.moves + 1 -- Other urgent moves may use the slot.
@@ -196,17 +205,6 @@ function slots.take_transfer(plan)
   record.transfers = record.transfers - 1
   if not plan.plans_transfers then
     record.moves = record.moves - 1
-  end
-end
-
----Keeps the later steps from displacing the optional moves for which `is_kept` is true.
----@type fun(plan: engine.Plan, is_kept: fun(move: engine.Move): boolean)
-function slots.keep(plan, is_kept)
-  local optional = plan.slots.optional
-  for i = #optional, 1, -1 do
-    if is_kept(optional[i]) then
-      table.remove(optional, i)
-    end
   end
 end
 

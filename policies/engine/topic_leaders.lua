@@ -177,11 +177,13 @@ local function hand_over(plan, state, p, to)
     outcome.note(plan, obstacle, "%s", reason)
     return false
   end
-  changes.transfer(plan, p, to, reason)
+  local transfers = { { p = p, from = from, to = to, reason = reason } }
   while step.next do
-    changes.transfer(plan, step.p, step.next.member, changes.describe_second_half(p))
+    table.insert(transfers,
+      { p = step.p, from = step.p.leader, to = step.next.member, reason = changes.describe_second_half(p) })
     step = step.next --[[@as engine.ChainStep]]
   end
+  changes.transfer_together(plan, transfers)
   return true
 end
 

@@ -122,6 +122,7 @@
 ---@field state string
 ---@field owner_id string
 ---@field target_id? string
+---@field move_cause? string
 ---@field former_owner_id? string
 ---@field preferred? string
 ---@field replicas engine.Replica[] nil if the topic is not replicated
@@ -139,6 +140,8 @@
 ---@field lagging? boolean
 ---@field coming? boolean it is being copied
 ---@field replaces? string
+---@field cause? string why it is being copied, if that is known
+---@field copied? number how far that has come, from 0 to 1
 ---@field leo? integer
 ---@field fault? string
 
@@ -159,5 +162,6 @@
 ---@field to? string
 ---@field leader? string
 ---@field abort? boolean
+---@field cause? string
 ---@field reason? string
 ---@field goal? string

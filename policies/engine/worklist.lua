@@ -232,7 +232,7 @@ end
 local function next_state(plan, item)
   if not item.found[1] then
     return item.is_moving and "open" or "settled" -- The move may yet be refused or aborted.
-  elseif plan.is_audit or plan.is_early or plan.slots.moving > 0 or plan.intents[1] then
+  elseif plan.is_audit or plan.is_early or plan.slots.moving > 0 or plan.intents[1] or plan.outcome.holds[1] then
     -- This run does not show that no correction exists, so only an earlier conclusion can stand.
     local is_concluded = item.state == "blocked" or item.state == "settled" and not has_violation(plan, item)
     return is_concluded and item.state or "open"

@@ -21,7 +21,8 @@ static const char *const rebalance_modules[] = {
 	"engine.load",    "engine.exchanges",
 	"engine.returns", "engine.spread",
 	"engine.enforce", "engine.audit",
-	"shipped.layout", NULL,
+	"engine.backlog", "shipped.layout",
+	NULL,
 };
 
 static const char *const failover_modules[] = { "engine", "engine.goals", "shipped.layout", NULL };

@@ -1,0 +1,199 @@
+--!veena 2
+-- The boundary between the engine and the rules of a rebalance policy: builds what they see, calls them, and contains
+-- their errors. A rule gets copies, so nothing that it writes can affect a repair.
+
+local budget = require "engine.budget"
+local model = require "engine.model"
+
+local rule_calls = {}
+
+---@class engine.RulePlan
+---@field cluster table
+---@field now number
+---@field params table<string, any>
+---@field moves engine.RuleMove[] those in flight, and those that this pass has started
+---@field transfers engine.RuleMove[] those that this pass has started
+
+---@class engine.RuleMove
+---@field cause string
+---@field goal? string
+---@field topic string
+---@field partition integer
+---@field labels table<string, string>
+---@field bytes number
+---@field stats table<string, number>
+---@field rejects_writes boolean
+---@field from? table
+---@field to? table
+---@field source? table
+
+---@class engine.RuleCalls
+---@field set engine.RuleSet
+---@field shown engine.RulePlan
+---@field members table<engine.Member, table> the copies that have been made
+
+---A rule's answer that a move must wait.
+---@class engine.Refusal
+---@field rule string
+---@field reason? string the rule's own words, or its error
+---@field is_error? boolean
+
+local CALL_WORK = 200
+local MEMBER_WORK = 600
+
+---@type fun(plan: engine.Plan, set: engine.RuleSet): engine.RuleCalls
+function rule_calls.new(plan, set)
+  local shown = { cluster = plan.cluster, now = plan.now, params = set.params, moves = {}, transfers = {} }
+  return { set = set, shown = shown, members = {} }
+end
+
+---@type fun(map: table?): table
+local function copy(map)
+  local result = {}
+  for key, value in pairs(map or {}) do
+    result[key] = value
+  end
+  return result
+end
+
+---As in a goal, a label stands in for a missing tag, and `stats` is never nil.
+---@type fun(plan: engine.Plan, m: engine.Member?): table?
+local function show_member(plan, m)
+  if not m then
+    return nil
+  end
+  local members = plan.rule_calls.members
+  if not members[m] then
+    local record = plan.cluster:member(m.id)
+    record.labels = rawget(record, "labels") or {}
+    record.stats = rawget(record, "stats") or {}
+    record.tags = copy(record.labels)
+    for name, value in pairs(m.tags) do
+      record.tags[name] = value
+    end
+    record.site = m.site
+    members[m] = record
+    budget.charge(plan.budget, MEMBER_WORK)
+  end
+  return members[m]
+end
+
+---@type fun(plan: engine.Plan, move: engine.Move|engine.Need, cause: string, goal: string?): engine.RuleMove
+local function show_move(plan, move, cause, goal)
+  local p = move.p
+  return { cause = cause, goal = goal, topic = p.topic, partition = p.partition, labels = copy(p.labels),
+    bytes = p.bytes, stats = copy(p.stats), rejects_writes = model.rejects_writes(plan, p),
+    from = show_member(plan, move.from), to = show_member(plan, move.to), source = show_member(plan, p.leader) }
+end
+
+---@type fun(plan: engine.Plan, cause: string): engine.RuleMove[]
+local function list_shown(plan, cause)
+  if cause == "transfer" then
+    return plan.rule_calls.shown.transfers
+  end
+  return plan.rule_calls.shown.moves
+end
+
+---Shows the rules a move that is in flight or starts.
+---@type fun(plan: engine.Plan, move: engine.Move, cause: string, goal: string?)
+function rule_calls.add_move(plan, move, cause, goal)
+  table.insert(list_shown(plan, cause), show_move(plan, move, cause, goal))
+end
+
+---Raises the alarm, and returns the message.
+---@type fun(plan: engine.Plan, rule: engine.Rule, hook: string, move: engine.RuleMove, problem: string): string
+local function report_error(plan, rule, hook, move, problem)
+  local message = ("%s failed for %s/%d: %s"):format(hook, move.topic, move.partition, problem)
+  if not plan.first_error then
+    plan.first_error = ("the rule %s: %s"):format(rule.name, message)
+    plan.cluster:rule_failed(plan.first_error, rule.name, hook)
+  end
+  return message
+end
+
+---@type fun(value: any): string
+local function describe_result(value)
+  if type(value) == "table" or type(value) == "string" or type(value) == "function" then
+    return "a " .. type(value)
+  end
+  return tostring(value)
+end
+
+---Returns the hook's two results. If it fails, this returns nil and the message.
+---@type fun(plan: engine.Plan, rule: engine.Rule, hook: string, move: engine.RuleMove, expected: string): any, any
+local function call(plan, rule, hook, move, expected)
+  local spent, result, has_failed, reason = plan.cluster:try_rule(rule[hook], plan.rule_calls.shown, move)
+  budget.charge(plan.budget, CALL_WORK + spent)
+  if has_failed then
+    return nil, report_error(plan, rule, hook, move, tostring(result))
+  elseif type(result) ~= expected or result ~= result then
+    local words = { boolean = "true or false", number = "a number" }
+    local problem = ("it returned %s; expected %s"):format(describe_result(result), words[expected])
+    return nil, report_error(plan, rule, hook, move, problem)
+  end
+  return result, reason
+end
+
+---@type fun(plan: engine.Plan, rules: engine.Rule[], move: engine.RuleMove, cause: string): engine.Refusal?
+local function ask_rules(plan, rules, move, cause)
+  for _, rule in ipairs(rules) do
+    local may_start, reason = call(plan, rule, "may_start", move, "boolean")
+    if may_start == false then
+      return { rule = rule.name, reason = type(reason) == "string" and reason or nil }
+    elseif may_start == nil and cause ~= "repair" then
+      return { rule = rule.name, reason = reason, is_error = true }
+    end
+  end
+  return nil
+end
+
+---The shards of a worker that stops or enters maintenance must leave it at once.
+---@type fun(plan: engine.Plan, m: engine.Member?): boolean?
+local function is_handing_over(plan, m)
+  local record = show_member(plan, m)
+  return record and record.kind == "worker" and (record.stopping or record.maintenance ~= nil)
+end
+
+---Asks whether the moves may start together. A rule sees the earlier ones among the moves already chosen.
+---@type fun(plan: engine.Plan, moves: engine.Move[], cause: string, goal: string?): engine.Refusal?
+function rule_calls.refuse(plan, moves, cause, goal)
+  local rules = plan.rule_calls.set.may_start[cause]
+  if not rules or is_handing_over(plan, moves[1].from) then
+    return nil
+  end
+  local chosen = list_shown(plan, cause)
+  local count = #chosen
+  local refusal
+  for _, move in ipairs(moves) do
+    local shown = show_move(plan, move, cause, goal)
+    refusal = ask_rules(plan, rules, shown, cause)
+    if refusal then
+      break
+    end
+    table.insert(chosen, shown)
+  end
+  for i = #chosen, count + 1, -1 do
+    chosen[i] = nil
+  end
+  return refusal
+end
+
+---Returns each rule's urgency for the need. A rule that fails counts as the lowest, and is returned as a refusal unless
+---the need is a repair.
+---@type fun(plan: engine.Plan, need: engine.Need, goal: string?): number[], engine.Refusal?
+function rule_calls.rank(plan, need, goal)
+  local cause = need.cause.kind
+  local move = show_move(plan, need, cause, goal)
+  local urgencies = {}
+  local refusal
+  for i, rule in ipairs(plan.rule_calls.set.urgency[cause] or {}) do
+    local urgency, message = call(plan, rule, "urgency", move, "number")
+    urgencies[i] = urgency or -math.huge
+    if not urgency and cause ~= "repair" and not is_handing_over(plan, need.from) then
+      refusal = { rule = rule.name, reason = message, is_error = true }
+    end
+  end
+  return urgencies, refusal
+end
+
+return rule_calls

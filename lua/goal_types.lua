@@ -105,6 +105,7 @@ local MODULES = {
 ---@field begin_rebalance fun(c: veena.Cluster, params: table?): layout.Rebalance
 ---@field with_shared_params fun(policy: table): veena.Policy
 ---@field extend_layout fun(layout: table, ...: layout.Goal): veena.Policy
+---@field extend_rebalance fun(policy: table, ...: rebalance.Rule): module.shipped.rebalance
 ---@field check_params fun(params: table): boolean, string?
 ]],
   ["shipped.layout"] = [[

@@ -8,7 +8,8 @@ local function read(path)
 end
 
 local DEFINITIONS = ""
-for _, path in ipairs{ "goal_types", "policy/types/policies", "policy/types/liveness", "policy/types/kit" } do
+for _, path in ipairs{ "goal_types", "policy/types/policies", "policy/types/liveness", "policy/types/rebalance",
+  "policy/types/kit" } do
   for _, text in pairs(dofile("lua/" .. path .. ".lua")) do
     DEFINITIONS = DEFINITIONS .. text .. "\n"
   end
@@ -58,6 +59,9 @@ local TABLES = {
   { "liveness.StalledMove", "liveness", "The evidence", "Field of a stalled move" },
   { "liveness.LatestMeasure", "liveness", "The evidence", "Field of a measure" },
   { "liveness.Verdict", "liveness", "The verdict", "Field" },
+  { "rebalance.Rule", "rebalance-rules", "A rule", "Field" },
+  { "rebalance.Plan", "rebalance-rules", "What a rule sees", "`plan`" },
+  { "rebalance.Move", "rebalance-rules", "What a rule sees", "`move`" },
   { "spec.Timeline", "policies", "Timelines", "Method or field" },
   { "spec.BrokerOptions", "policies", "Realistic brokers", "Option" },
   { "spec.Brokers", "policies", "Realistic brokers", "Method or field" },

@@ -90,6 +90,57 @@ describe("placement", function()
 end)
 ]]
 
+local REBALANCE = [[
+--!veena 2
+-- The built-in rebalance with one rule: a topic with the label balance=night is balanced only in the early hours, UTC.
+-- Repairs and drains go on at any time, because the rule does not list them in `causes`.
+
+---@type rebalance.Rule
+local night = {
+  name = "night",
+  params = { until_hour = 6 }, -- veena policy set rebalance until_hour=8
+  may_start = function(plan, move)
+    if move.labels.balance ~= "night" then
+      return true
+    end
+    local hour = plan.now // 3600 % 24
+    return hour < plan.params.until_hour, "its topic is balanced only at night"
+  end,
+}
+
+return require("shipped.rebalance").with(night)
+]]
+
+local REBALANCE_SPEC = [[
+local veena = require "veena.spec"
+local here = debug.getinfo(1, "S").source:match("^@(.*/)") or ""
+
+describe("the rebalance", function()
+  local MIDNIGHT = 20000 * 86400
+  local policies = { rebalance = veena.policy(here .. "rebalance.lua") }
+  local cluster = veena.cluster{
+    now = MIDNIGHT - 120,
+    members = { "a", "b" },
+    topics = { { name = "orders", partitions = 2, labels = { balance = "night" } } },
+    assignments = {
+      { topic = "orders", partition = 0, owner_id = "a" },
+      { topic = "orders", partition = 1, owner_id = "a" },
+    },
+  }
+
+  it("waits for the night", function()
+    local t = veena.timeline(policies, cluster):advance(60)
+    assert.same({ a = 2 }, t.cluster:holders("orders"))
+    assert.same({ a = 1, b = 1 }, t:advance(120).cluster:holders("orders"))
+  end)
+
+  it("drains a member at any time", function()
+    local t = veena.timeline(policies, cluster):drain("a"):advance(60)
+    assert.same({ b = 2 }, t.cluster:holders("orders"))
+  end)
+end)
+]]
+
 local LUACHECK = [[
 std = "lua54"
 read_globals = { "veena" }
@@ -149,7 +200,7 @@ local EXAMPLES = { ["layout.lua"] = LAYOUT, ["layout_spec.lua"] = LAYOUT_SPEC, [
 local TOOLS = { [".luacheckrc"] = LUACHECK, [".luarc.json"] = LUARC, ["ci.sh"] = CI, [".gitignore"] = "lcov.info\n",
   [".gitattributes"] = "ci.sh text eol=lf\n" }
 local DEFINITIONS = { "veena.goal_types", "veena.policy.types.policies", "veena.policy.types.liveness",
-  "veena.policy.types.kit" }
+  "veena.policy.types.rebalance", "veena.policy.types.kit" }
 
 -- Returns the contents by path. The examples need a folder without them, the user's own settings for tools stay, and
 -- the definitions are always those of this release.
@@ -162,6 +213,11 @@ local function list_files(dir, with_examples)
         "add --no-examples")
     end
     contents[path] = EXAMPLES[name]
+  end
+  -- Earlier releases had no such example, and so accepted a folder with a rebalance policy of the user's own.
+  if with_examples and not files.exists(dir .. "/rebalance.lua") and not files.exists(dir .. "/rebalance_spec.lua") then
+    contents[dir .. "/rebalance.lua"] = REBALANCE
+    contents[dir .. "/rebalance_spec.lua"] = REBALANCE_SPEC
   end
   for name, text in pairs(TOOLS) do
     contents[dir .. "/" .. name] = not files.exists(dir .. "/" .. name) and text or nil

@@ -228,7 +228,7 @@ end
 table.sort(settings)
 
 local files = { ["veena.lua"] = POLICIES:gsub("%$SETTINGS", '"' .. table.concat(settings, '"|"') .. '"') }
-for _, kind in ipairs{ "placement", "rebalance", "drain", "failover", "schema" } do
+for _, kind in ipairs{ "placement", "drain", "failover", "schema" } do
   files[("shipped_%s.lua"):format(kind)] = SHIPPED:gsub("KIND", kind)
 end
 return files

@@ -14,6 +14,18 @@ return require("shipped.layout").with{
   end,
 }
 `,
+  rebalance: `--!veena 2
+-- The built-in rebalance, with one rule.
+return require("shipped.rebalance").with{
+  name = "my_rule",
+  -- The moves that it is asked about. Add "drain" or "repair" to see those too.
+  causes = { "goal", "balance" },
+  -- Return false, and a reason, to make the move wait.
+  may_start = function(plan, move)
+    return true -- such as os.date("!*t", plan.now).hour < 6
+  end,
+}
+`,
   liveness: `--!veena 2
 -- The built-in liveness rules, with one more.
 return require("shipped.liveness").with{

@@ -96,6 +96,15 @@ local function review_liveness(page)
 	page:go("policies/liveness", "held up writes for this long") -- The parameters keep their descriptions.
 end
 
+local function review_rebalance(page)
+	page:edit((open_template(page, "rebalance"):gsub("return true", "return false")))
+	page:press("Apply")
+	page:sees("Brokers: 0 moves", "dialog")
+	assert.same({}, page:texts("dialog .warn"))
+	page:close_dialog()
+	page:press("Discard")
+end
+
 local function edit_without_codemirror(page)
 	page:go("policies/layout?tab=source", "layout.lua")
 	page.b:devtools("Network.enable", { maxTotalBufferSize = 0 })
@@ -135,6 +144,7 @@ describe("the policy editor", function()
 			mark_errors(page)
 			type_and_apply(page, node, template)
 			review_liveness(page)
+			review_rebalance(page)
 			-- The failed requests were deliberate; a script error or a blocked source is not.
 			for _, message in ipairs(b:complaints()) do assert.matches("/v1/.*Failed to load resource", message) end
 			edit_without_codemirror(page)

@@ -13,6 +13,7 @@
 
 local advice = require "veena.spec.advice"
 local clusters = require "veena.spec.clusters"
+local controller = require "veena.spec.controller"
 local leader = require "veena.spec.leader"
 local load_trial = require "veena.spec.load_trial"
 local shrink = require "veena.spec.shrink"
@@ -79,10 +80,14 @@ local function find_names(source, field)
   return next(names) and names or nil
 end
 
--- Returns the sources of the layout and the liveness policy, and of their modules.
+-- Returns the sources of the layout, the liveness policy and a rebalance policy with rules, and of their modules.
 local function join_rule_sources(policies)
   local sources = {}
-  for _, kind in ipairs{ "layout", "liveness" } do
+  local kinds = { "layout", "liveness" }
+  if policies.rebalance and controller.repair_params(policies.rebalance) then
+    table.insert(kinds, "rebalance")
+  end
+  for _, kind in ipairs(kinds) do
     local info = policies[kind] and veena.inspect(policies[kind]) or { lib = {} }
     sources[#sources + 1] = info.source
     for name, source in pairs(info.lib) do

@@ -292,7 +292,19 @@ int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct
 int plan_call_repairs(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                       struct arena *a, struct plan_result *out, struct sandbox_fault *fault)
 {
-	return call_plan(policy_run_repairs, ps, budget, view, a, out, fault);
+	const int rc = call_plan(policy_run_repairs, ps, budget, view, a, out, fault);
+	if (rc != 0 || out->count > 0)
+		return rc;
+	/* The engine has not looked at the balance, so its reason matters only if it concerns a repair. */
+	const bool is_idle = str_is(out->outcome.state, "balanced") || str_is(out->outcome.state, "limited");
+	const char *reason = "held: the rebalance policy fails, so only repairs may start";
+	if (is_idle)
+		out->outcome.state = STR_LIT("held");
+	else
+		reason = arena_printf(a, "%s; " STR_FMT, reason, STR_ARG(out->reason));
+	out->reason = str_of(reason);
+	out->outcome.summary = STR_LIT("");
+	return 0;
 }
 
 void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,

@@ -1,6 +1,7 @@
 -- The causes of moves and the queue of the rebalance, as an operator sees them.
 
 local Fleet = require "cluster.fleet"
+local datanodes = require "cluster.datanodes"
 
 local SERVERS = { nodes = 3, steady = true, auth = "secret-password", flags = { "--own-partitions", "off" } }
 local MOVES = "/v1/cluster/moves?detail=true"
@@ -91,10 +92,98 @@ describe("the queue that a policy reports", function()
 		-- The other servers have the causes too, and so does one that starts from its snapshot.
 		run("snapshot")
 		follower:stop()
+		assert(os.remove(follower.data .. "/fsm.mdb"))
 		follower:start()
 		follower:wait_ready()
 		leader:kill()
 		assert.equal("full_disk operator", list_causes(c:leader()))
 		assert.equal("full_disk operator", list_causes(follower))
+	end)
+end)
+
+describe("a move before format 7", function()
+	local servers = { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "162" } }
+	local description = { servers = servers, timeouts = false, paused = { "rebalance" }, brokers = 1,
+		topics = { { name = "t", partitions = 4 } } }
+	Fleet.case("starts, and has no cause", description, function(fleet)
+		fleet:add_broker("b2")
+		fleet.sh:ok("veena moves set t/3 b2")
+		fleet.node:put("/v1/policies/rebalance", { source = REPORTER }, 200)
+		fleet.sh:ok("veena control resume rebalance")
+		fleet:wait("both moves are listed", function() return list_causes(fleet.node) == "none none" end)
+		assert.equal(6, fleet.node:status().database.format)
+	end)
+end)
+
+describe("the built-in rebalance", function()
+	local description = { servers = { nodes = 1, alone = true, auth = "secret-password",
+		flags = { "--own-partitions", "off" } } }
+
+	-- Three real brokers have every replica of `t`. The fourth is empty, and copies nothing yet.
+	local function begin(c)
+		c.datanode_script = "tests/cluster/programs/failing_datanode.lua"
+		local fleet = Fleet.build(c, { settings = { max_moves = 1, move_stall_s = 600, member_heartbeat_ms = 500 },
+			paused = { "rebalance" }, datanodes = 3, topics = { { name = "t", partitions = 6, replicas = 3 } } })
+		fleet:wait("in sync", "t", 3)
+		datanodes.set_stuck(c, "b4", true)
+		fleet:add_datanodes { "b4" }
+	end
+
+	local function find_waiting(fleet)
+		for _, p in ipairs(fleet.node:get("/v1/why/topics/t", 200).json.partitions) do
+			if p.waiting_move then return p end
+		end
+	end
+
+	Fleet.case("shows its repairs until they are done", description, function(fleet, c)
+		begin(c)
+		datanodes.kill(c, "b1")
+		fleet.node:patch("/v1/policies/rebalance", { params = { replace_dead_after_s = 1 } }, 200)
+		fleet.node:patch("/v1/settings", { failover_after_s = 5, dead_after_s = 8 }, 200)
+		fleet:wait("b1 is dead", function()
+			return fleet.node:get("/v1/cluster/members/b1", 200).json.status == "dead"
+		end)
+		fleet.node:patch("/v1/settings", { failover_after_s = 60, dead_after_s = 600 }, 200)
+		fleet.sh:ok("veena control resume rebalance")
+		fleet:wait("one repair runs, and five wait", function()
+			return list_causes(fleet.node) == "repair" and count_waiting(fleet.node, "repair") == 5
+		end)
+		assert.matches("time left +unknown", fleet.sh:ok("veena --style terminal moves", "5 repairs"))
+		local waiting = find_waiting(fleet)
+		assert.equal("repair", waiting.waiting_move.cause)
+		assert.matches("slot", fleet.sh:ok("veena why t/" .. waiting.partition, "waiting (repair)"))
+
+		-- With b4 stuck again after one copy, the pace is known while repairs are left.
+		fleet.node:patch("/v1/settings", { max_moves = 0 }, 200)
+		datanodes.set_stuck(c, "b4", false)
+		fleet:wait("the first repair ends", function() return list_causes(fleet.node) == "" end)
+		datanodes.set_stuck(c, "b4", true)
+		fleet.node:patch("/v1/settings", { max_moves = 1 }, 200)
+		fleet:wait("an estimate", function() return get_moves(fleet.node).queue.time_left_s end)
+		fleet.sh:ok("veena --style terminal moves", "at the recent pace")
+
+		datanodes.set_stuck(c, "b4", false)
+		fleet:wait("in sync", "t", 3)
+		fleet:wait("nothing is left", function() return get_moves(fleet.node).queue.time_left_s == 0 end)
+		assert.equal(0, count_waiting(fleet.node, "repair"))
+	end)
+
+	Fleet.case("names the rule that holds back a drain", description, function(fleet, c)
+		begin(c)
+		fleet.node:put("/v1/policies/rebalance", { source = [[return require("shipped.rebalance").with{ name = "hold",
+			causes = { "drain" }, may_start = function(plan, move) return false, "not today" end }]] }, 200)
+		fleet.sh:ok("veena --yes decommission b1")
+		fleet.sh:ok("veena control resume rebalance")
+		local notice = fleet:wait("the notice", function() return find_reason(fleet.node, "moves_held") end)
+		assert.equal("notice", notice.severity)
+		assert.matches("the rule hold holds back %d moves? of a drain %(t/%d: not today%)", notice.message)
+		assert.equal(6, count_waiting(fleet.node, "drain"))
+		fleet.sh:ok("veena --style terminal moves", "6 drain moves")
+		local waiting = fleet:wait("a waiting move", function() return find_waiting(fleet) end)
+		fleet.sh:ok("veena why t/" .. waiting.partition, "the rule hold")
+
+		fleet.node:delete("/v1/policies/rebalance", 200)
+		fleet:wait("the drain starts", function() return list_causes(fleet.node) == "drain" end)
+		fleet:wait("the notice ends", function() return not find_reason(fleet.node, "moves_held") end)
 	end)
 end)

@@ -70,24 +70,30 @@ local function add(result, cause, count, bytes)
 end
 
 ---The model counts a deferred move as made, but it still waits.
+---@type fun(plan: engine.Plan, m: engine.Member): integer
+local function count_staying(plan, m)
+  local count = m.replicas
+  if m.alive then
+    count = count + m.singles -- A dead member keeps its unreplicated partitions.
+  end
+  for _, move in ipairs(plan.slots.deferred) do
+    if move.from == m then
+      count = count + 1
+    end
+  end
+  return count
+end
+
 ---@type fun(plan: engine.Plan, record: engine.Risks, result: engine.Backlog)
 local function add_members(plan, record, result)
   local forbidden = estimate_forbidden(plan, record)
-  local deferred = {}
-  for _, move in ipairs(plan.slots.deferred) do
-    deferred[move.from or move] = (deferred[move.from or move] or 0) + 1
-  end
-  for _, m in ipairs(plan.members) do
-    local count = m.replicas + (deferred[m] or 0)
-    local share = record.causes[m] and 1 or forbidden[m] or 0
-    local cause = "repair"
-    if m.draining and m.alive then
-      count = count + m.singles
-      share = 1
-      cause = "drain"
-    end
-    count = math.floor(count * share + 0.5)
-    if count > 0 then
+  local members = plan.members
+  for i = 1, #members do
+    local m = members[i]
+    local share = (m.draining or record.causes[m]) and 1 or forbidden[m]
+    local count = share and math.floor(share * count_staying(plan, m) + 0.5)
+    if share and count > 0 then
+      local cause = m.alive and "drain" or "repair"
       add(result, cause, count, share * count_bytes(plan, m))
       table.insert(result.sources, { id = m.id, cause = cause })
     end

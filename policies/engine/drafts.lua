@@ -326,7 +326,9 @@ local function admit(plan, queue, draft)
   local is_critical = need.cause.kind == "repair" and plan.slots.needed[1] and model.rejects_writes(plan, need.p)
   local may_displace = is_first_step and (is_critical or plan.slots.optional[1] and causes.may_displace(need.from))
   if not (has_slot or may_displace) then
-    outcome.postpone(plan, need.p, need.cause.kind, obstacles.MAX_MOVES)
+    if not (need.from and need.cause.is_urgent) then -- The backlog explains those by their member.
+      outcome.postpone(plan, need.p, need.cause.kind, obstacles.MAX_MOVES)
+    end
     return true
   end
   local move = { p = need.p, from = need.from, to = to, reason = need.reason }

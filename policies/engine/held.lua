@@ -200,8 +200,8 @@ function held.begin_step(plan)
   end
 end
 
----@type fun(plan: engine.Plan, move: engine.Move)
-local function undo_move(plan, move)
+---@type fun(move: engine.Move)
+local function undo_move(move)
   local to = move.to
   model.shift(move.p, to, move.from)
   if to.peak then
@@ -223,7 +223,7 @@ function held.end_step(plan)
     end
   end
   for i = #state.moves, 1, -1 do
-    undo_move(plan, state.moves[i])
+    undo_move(state.moves[i])
     table.insert(state.earlier, state.moves[i].p)
   end
   for _, transfer in ipairs(state.transfers) do

@@ -32,6 +32,9 @@ local outcome = {}
 ---@field cause string
 ---@field obstacle? engine.Obstacle
 ---@field refusal? engine.Refusal
+---@field code? string report.lua adds this field and the next two
+---@field rule? string
+---@field reason? string
 
 ---The moves of one cause that one rule holds back. The other fields describe the first of them.
 ---@class engine.Hold

@@ -303,7 +303,8 @@ local function run_step(plan, goal, position, run, is_transfers, cause)
 end
 
 ---Replaces lost, dead and stalled replicas, returns replicas to their pool, and empties the draining members. The dead
----replicas that a goal of the list forbids are among the repairs. Policies up to 0.6.0 pass none, and may skip that goal.
+---replicas that a goal of the list forbids are among the repairs. Policies up to 0.6.0 pass no list, and may skip a
+---goal on purpose.
 ---@type fun(plan: engine.Plan, rebuilding: engine.Goal[]?)
 function planner.repair_and_drain(plan, rebuilding)
   local hard_goals = {}

@@ -102,9 +102,13 @@ local function draft_repair(plan, queue, scope, p)
   end
 end
 
----The dead members that no goal forbids must not use up the work, so they get half of what is left. The goal's own
----step finds what that misses.
----@type fun(plan: engine.Plan, queue: engine.Queue, scope: engine.RepairScope, group: engine.RiskGroup): engine.NeedList
+---The dead members that no goal forbids must not use up the work, so they get half of what is left. The goal's
+---own step finds what that misses.
+---@param plan engine.Plan
+---@param queue engine.Queue
+---@param scope engine.RepairScope
+---@param group engine.RiskGroup
+---@return engine.NeedList
 local function describe_group(plan, queue, scope, group)
   local function each(visit)
     local reserve = plan.budget.work / 2

@@ -175,22 +175,23 @@ end
 
 -- ---- the queue ----
 
----@type fun(words: engine.Words, postponed: engine.Postponed): table
-local function describe_postponed(words, postponed)
-  local wait = { topic = postponed.topic, partition = postponed.partition, cause = postponed.cause }
-  local obstacle = postponed.obstacle
-  if postponed.refusal then
-    wait.code = "rule"
-    wait.rule = postponed.refusal.rule
-    wait.reason = describe_refusal(postponed.refusal, "it")
-  elseif obstacle == obstacles.MAX_MOVES then
-    wait.code = "no_slot"
-    wait.reason = "no move slot is free"
-  elseif obstacle then
-    wait.code = obstacle.code
-    wait.reason = "it is blocked by " .. report.name_obstacle(obstacle, words)
+---Gives each postponed move its `code` and `reason`. Most of them share an obstacle, which is put into words once.
+---@type fun(words: engine.Words, list: engine.Postponed[])
+local function describe_postponed(words, list)
+  local reasons = { [obstacles.MAX_MOVES] = "no move slot is free" }
+  for i = 1, #list do
+    local wait = list[i]
+    local obstacle = wait.obstacle
+    if obstacle then
+      reasons[obstacle] = reasons[obstacle] or "it is blocked by " .. report.name_obstacle(obstacle, words)
+      wait.code = obstacle.code
+      wait.reason = reasons[obstacle]
+    else
+      wait.code = "rule"
+      wait.rule = wait.refusal.rule
+      wait.reason = describe_refusal(wait.refusal, "it")
+    end
   end
-  return wait
 end
 
 ---@type fun(plan: engine.Plan, words: engine.Words): table
@@ -200,11 +201,9 @@ local function describe_queue(plan, words)
   if plan.flight.has_drain or risks.groups[1] or next(risks.causes) then
     queue = require("engine.backlog").count(plan)
   end
-  queue.waits = {}
+  describe_postponed(words, plan.outcome.postponed)
+  queue.waits = plan.outcome.postponed
   queue.rules = {}
-  for i, postponed in ipairs(plan.outcome.postponed) do
-    queue.waits[i] = describe_postponed(words, postponed)
-  end
   for i, hold in ipairs(plan.outcome.holds) do
     queue.rules[i] = { name = hold.refusal.rule, cause = hold.cause, count = hold.count, topic = hold.topic,
       partition = hold.partition, reason = hold.refusal.reason }

@@ -79,9 +79,15 @@ local function disturb(d, name, policies, c, pass)
 	elect_and_place(name, policies, c)
 end
 
--- Repairs have another order since 0.7.0, and a goal's rebuild of a dead member is one of them.
+-- Repairs have another order since 0.7.0, and the replicas of a dead member that drains, or that a goal forbids,
+-- are among them.
 local function may_need_repair(policies, c)
 	local has_dead = #c:members{ status = "dead" } > 0
+	for _, m in ipairs(c:members{ status = "dead", draining = true }) do
+		if c:counts(m.id).replicas > 0 then
+			return true
+		end
+	end
 	local may_forbid = policies.layout and veena.inspect(policies.layout).source:find("forbids")
 	return c:lacking(#c:members())() or has_dead and may_forbid
 end

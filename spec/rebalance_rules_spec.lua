@@ -327,3 +327,26 @@ describe("a rule of the rebalance", function()
     end
   end)
 end)
+
+describe("the guide's example", function()
+  local file = assert(io.open("docs/policies/balancing.md"))
+  local blocks = {}
+  for block in file:read("a"):gmatch("```lua\n(.-)```") do
+    table.insert(blocks, block)
+  end
+  file:close()
+
+  local kit = setmetatable({ policy = function() return veena.policy{ source = blocks[1] } end }, { __index = veena })
+  local env = setmetatable({ require = function() return kit end }, { __index = _ENV })
+  assert(load(blocks[2], "@rebalance_spec.lua", "t", env))()
+
+  it("with three rules limits, spares and orders", function()
+    local policy = veena.policy{ source = blocks[3] }
+    local first = many("first", 1, "a")
+    first.labels = { priority = "2" }
+    local c = fleet("abc", { many("t", 30, "a"), first })
+    assert.equal("first t", copies(veena.try(policy, c:after{ draining = { "a" } })))
+    c = c:with{ members = { { id = "a", stats = { latency_ms = 80 } } } }
+    assert.matches("spare_busy holds back .*: a is slow", veena.try(policy, c).reason)
+  end)
+end)

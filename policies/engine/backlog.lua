@@ -13,6 +13,8 @@ local backlog = {}
 ---@field repair_bytes number
 ---@field drains integer
 ---@field drain_bytes number
+---@field waits? engine.Postponed[] report.lua adds this field and the next
+---@field rules? table[]
 ---@field sources { id: string, cause: string }[]
 
 local SAMPLE = 100 -- partitions of one risk to ask the goals about

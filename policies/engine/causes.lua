@@ -3,8 +3,8 @@
 
 local causes = {}
 
----@alias engine.CauseName "repair"|"rebuild"|"drain_repair"|"replica_count"|"drain"|"pool"|"urgent_goal"|"full_disk"
----| "goal"|"balance"
+---@alias engine.RepairName "repair"|"rebuild"|"drain_repair"
+---@alias engine.CauseName engine.RepairName|"replica_count"|"drain"|"pool"|"urgent_goal"|"full_disk"|"goal"|"balance"
 
 ---@class engine.Cause
 ---@field name engine.CauseName

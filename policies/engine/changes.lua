@@ -144,14 +144,13 @@ end
 ---Starts all of the current goal's transfers, or holds them all. Each one's `from` is the partition's leader.
 ---@type fun(plan: engine.Plan, transfers: engine.Move[])
 function changes.transfer_together(plan, transfers)
-  local held = plan.held and require "engine.held"
-  local refusal = held and held.refuse_transfers(plan, transfers)
+  local refusal = plan.held and require("engine.held").refuse_transfers(plan, transfers)
   if refusal then
-    held.add_transfers(plan, transfers, refusal)
+    require("engine.held").add_transfers(plan, transfers, refusal)
     return
   end
   for _, transfer in ipairs(transfers) do
-    if held then
+    if plan.held then
       require("engine.rule_calls").add_move(plan, transfer, "transfer", plan.goal.name)
     end
     changes.hand_over(plan, transfer.p, transfer.to, transfer.reason)

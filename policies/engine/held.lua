@@ -102,7 +102,7 @@ end
 
 ---@type fun(plan: engine.Plan, moves: engine.Move[], kind: string, refusal: engine.Refusal, list: any)
 local function record(plan, moves, kind, refusal, list)
-  local state = plan.held
+  local state = assert(plan.held)
   local step = state.step
   list = list or step
   state.count = state.count + 1
@@ -189,7 +189,7 @@ end
 ---But it may still change its leader, be repaired, or leave a full disk.
 ---@type fun(plan: engine.Plan)
 function held.begin_step(plan)
-  local state = plan.held
+  local state = assert(plan.held)
   state.step = new_step()
   if plan.plans_transfers or plan.cause.kind == "repair" or plan.cause.kind == "full_disk" then
     state.step.released = state.earlier
@@ -212,7 +212,7 @@ end
 ---Takes the step's held changes out of the model.
 ---@type fun(plan: engine.Plan)
 function held.end_step(plan)
-  local state = plan.held
+  local state = assert(plan.held)
   local step = state.step
   local slots = plan.slots
   for _, released in ipairs(step.released or {}) do

@@ -36,9 +36,11 @@ end
 
 ---@type fun(plan: engine.Plan, scope: engine.RepairScope, p: engine.Partition, m: engine.Member): engine.Need?
 local function find_need_of_member(plan, scope, p, m)
-  local record = plan.risks
-  local cause = not scope.only_goals and record.causes[m]
-  if cause == CAUSES.drain_repair then
+  local record = risks.read(plan)
+  local cause = record.causes[m]
+  if cause and scope.only_goals then
+    return nil
+  elseif cause == CAUSES.drain_repair then
     return needs.new(p, m, cause, m.id .. " is draining")
   elseif cause then
     return needs.new(p, m, cause, ("%s has been dead for %d s"):format(m.id, m.silent_s // 1))

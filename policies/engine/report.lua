@@ -183,7 +183,7 @@ local function describe_postponed(words, list)
     local wait = list[i]
     local obstacle = wait.obstacle
     if obstacle then
-      reasons[obstacle] = reasons[obstacle] or "it is blocked by " .. report.name_obstacle(obstacle, words)
+      reasons[obstacle] = reasons[obstacle] or ("it is blocked by " .. report.name_obstacle(obstacle, words))
       wait.code = obstacle.code
       wait.reason = reasons[obstacle]
     else

@@ -48,6 +48,10 @@ bench-fleet: all $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VE
 bench-rule: all $(BENCH_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark a layout rule on one topic among many partitions (PARTITIONS=100000 COPY_S=2)
 	@$(on_idle) $(call LUA_PATHS,release) BENCH=$(B)/release/bench VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/rule.lua
 
+.PHONY: bench-repairs
+bench-repairs: $(B)/release/lib/veena/spec.so ## Benchmark the repairs after two brokers die, in simulated time (ROUNDS=3 PARTITIONS=3000)
+	@$(call LUA_PATHS,release) $(LUA) tests/bench/repairs.lua
+
 .PHONY: bench-preview
 bench-preview: all $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark `veena simulate` against the last release (PARTITIONS=100000 ROUNDS=3)
 	$(call install_debs,time)

@@ -139,17 +139,17 @@ static void on_down(int node)
 
 static const struct sim_known_fault faults[] = {
 	{ "vote-not-persisted", 2 },       { "term-and-vote-in-two-writes", 5 },
-	{ "commit-older-term", 3 },        { "no-log-matching", 6 },
+	{ "commit-older-term", 4 },        { "no-log-matching", 6 },
 	{ "no-up-to-date-check", 10 },     { "apply-beyond-durable", 10 },
-	{ "applied-ahead-of-effects", 5 }, { "ack-before-sync", 5 },
+	{ "applied-ahead-of-effects", 3 }, { "ack-before-sync", 5 },
 	{ "ack-before-durable", 5 },       { "stale-completion-taken", 35 },
-	{ "no-check-quorum", 9 },          { "conf-only-from-commit", 1 },
-	{ "truncated-conf-kept", 97 },     { "torn-tail-accepted", 128 },
-	{ "damage-cut-off", 57 },          { "refusal-leaves-effects", 3 },
-	{ "prevote-counted-as-vote", 1 },  { "read-before-noop", 5 },
+	{ "no-check-quorum", 11 },         { "conf-only-from-commit", 1 },
+	{ "truncated-conf-kept", 57 },     { "torn-tail-accepted", 35 },
+	{ "damage-cut-off", 109 },         { "refusal-leaves-effects", 3 },
+	{ "prevote-counted-as-vote", 1 },  { "read-before-noop", 29 },
 	{ "read-without-round", 1 },       { "wiped-voter-counted", 12 },
-	{ "vote-before-durable", 17 },     { "append-under-old-term", 3 },
-	{ "snapshot-wrong-index", 23 },    { "snapshot-renamed-before-sync", 13 },
+	{ "vote-before-durable", 17 },     { "append-under-old-term", 1 },
+	{ "snapshot-wrong-index", 13 },    { "snapshot-renamed-before-sync", 13 },
 	{ "segment-name-not-synced", 5 },
 };
 

@@ -59,7 +59,8 @@ describe("an exchange of shards", function()
   it("waits until both slots are free", function()
     local c = group("abcd", { { "jobs", { "a", 0.5, 4 }, { "b", 0.4, 4 }, { "c", 0.45, 4 }, { "d", 0.45, 4 } } })
     assert.equal(2, #veena.try(BY_CPU, c).intents)
-    c = group("abcd", { { "jobs", { "a", 0.5, 4 }, { "b", 0.4, 4 }, { "c", 0.45, 4 }, { "c", 0, 1 }, { "d", 0.45, 4 } } })
+    c = group("abcd", { { "jobs", { "a", 0.5, 4 }, { "b", 0.4, 4 }, { "c", 0.45, 4 }, { "c", 0, 1 },
+      { "d", 0.45, 4 } } })
     assert.same({}, veena.try(BY_CPU, c:apply{ { topic = "jobs", partition = 12, to = "d" } }).intents)
   end)
 end)
@@ -68,7 +69,8 @@ describe("a move of a shard", function()
   it("does not count on one that the core puts off", function()
     local c = group("abc", { { "jobs", { "a", 0, 2 } }, { "other", { "b", 0, 2 } } })
     local layout = veena.policy{ source = [[--!veena 2
-      return require("shipped.layout").with{ name = "on_b", applies = function(_, topic) return topic.name == "jobs" end,
+      return require("shipped.layout").with{ name = "on_b",
+        applies = function(_, topic) return topic.name == "jobs" end,
         forbids = function(_, _, m) return m.id ~= "b" end }]] }
     local moves = {}
     for i, intent in ipairs(veena.try(veena.shipped("rebalance"), c, { layout = layout }).intents) do

@@ -66,7 +66,7 @@ responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-resp
 SLOW_UNITS := $(addprefix %/test_,net_peers wal_disk control_agreement control_compat raft_timing http_forward \
 	http_limits node_membership node_images node_cluster fsm_slots fsm_reader)
 QUICK_UNITS := $(filter-out $(SLOW_UNITS),$(CHECK_UNITS))
-WITHOUT_SLOW_SPECS := $(addprefix --exclude-pattern=,^check_spec ^balancer ^hostile) --filter-out=checker \
+WITHOUT_SLOW_SPECS := $(addprefix --exclude-pattern=,^check_spec ^balancer ^hostile ^rest_spec) --filter-out=checker \
 	--exclude-tags=extended
 
 define plan_test
@@ -87,7 +87,7 @@ busted 300 lint/spec $(call LUA_PATHS,release) nice $(BUSTED) $(LINTER_SPEC)
 exit 60 lint/edge-cases $(LUA) tests/lint/facts.lua .
 exit 60 lint/hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
 busted 900 policies-asan/spec LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(call LUA_PATHS,asan) $(BUSTED) \
-	--filter-out=checker $1 $(SPECS)
+	--filter-out=checker --exclude-pattern=^rest_spec $1 $(SPECS)
 counts 900 instructions/micro BENCH=$(B)/release/bench nice $(LUA) tests/bench/micro.lua
 counts 900 instructions/turns nice env $(count_turns)
 endef
@@ -150,6 +150,9 @@ CONFORMANCE_TAGS := broken go datanode redis
 DIFFERENTIAL_SPEC := $(call cluster_specs,differential)
 differential_lines = $(foreach n,50 100 150 200 250,busted 3600 cluster/differential_spec-$n SCALE=full SKIP_SEEDS=$n \
 	$(call cluster_run,release) --filter=seed $(DIFFERENTIAL_SPEC)$(newline))
+# The fleets that must come to rest take hours of CPU time together.
+rest_lines = $(foreach s,1-250 251-500 501-750 751-1000,busted 14400 policies/rest-$s REST_SEEDS=$s \
+	$(call LUA_PATHS,release) nice -n 19 $(BUSTED) spec/rest_spec.lua$(newline))
 # This one spends its time in `veena policy check`, so it runs with the policy specs and the linters.
 CHECKER_SPEC := $(call cluster_specs,policy_tools)
 
@@ -166,6 +169,7 @@ exit! 1800 workers/jobs $(MAKE) B=$(B) jobs-test
 counts! 7200 simulator/sim FIRST=$${FIRST:-$$SEED} $(B)/sim/simulator full
 wait $(JOBS)
 counts 10800 model/spin nice -n 19 $(call model_run,full)
+$(rest_lines)
 exit 10800 lint/analyze nice -n 19 $(MAKE) -k -j$(JOBS) B=$(B) analyze
 exit 10800 lint/cppcheck nice -n 19 $(MAKE) B=$(B) lint-cppcheck
 jobs 1

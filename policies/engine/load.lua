@@ -24,6 +24,11 @@ local load = {}
 local ACTIVE_S = 30   -- A policy keeps no state, so a move this recent stands for "balancing has started".
 local CANDIDATES = 48 -- partitions of each member to combine for a further metric; a third of that in a large cluster
 
+-- The goals that keep a margin against noise, and its size as a fraction of the tolerance.
+local IS_LATER_BALANCE = { load = true, replicas = true, topics = true }
+local ACTIVE_MARGIN = 1 / 8
+local RESTING_MARGIN = 1 / 2
+
 local charge = budget.charge
 
 ---Returns the part of a measure that replicas and leaderships have in common.
@@ -160,9 +165,16 @@ local function move_or_exchange(plan, move, back)
   return obstacle
 end
 
----@type fun(plan: engine.Plan): boolean
-local function is_balancing(plan)
-  return plan.slots.moving > 0 or plan.now - plan.survey.moved_at < ACTIVE_S
+---@type fun(plan: engine.Plan, sum: engine.Sum): boolean
+local function is_balancing(plan, sum)
+  return plan.slots.moving > 0 or plan.now - plan.survey.moved_at < ACTIVE_S or sum.is_unfinished == true
+end
+
+---Returns true if the partition's last report of the number differs from its average.
+---@type fun(sum: engine.Sum, p: engine.Partition): boolean
+local function is_noisy(sum, p)
+  local smoothed = p.record.smoothed
+  return smoothed ~= nil and smoothed[sum.metric] ~= p.record.stats[sum.metric]
 end
 
 ---@type fun(plan: engine.Plan, sum: engine.Sum, pool: engine.Pool, widening: number): engine.SumMeasure
@@ -176,15 +188,20 @@ local function new_replica_measure(plan, sum, pool, widening)
     candidates = plan.is_large and CANDIDATES // 3 or CANDIDATES
   end
   local function least_gap()
-    return tolerance * widening * (is_balancing(plan) and 0.5 or 1)
+    return tolerance * widening * (is_balancing(plan, sum) and 0.5 or 1)
   end
-  function measure.is_active() return is_balancing(plan) end
+  function measure.is_active() return is_balancing(plan, sum) end
   function measure.is_uneven(from, to) return from[field] / from[scale] - to[field] / to[scale] > least_gap() end
   function measure.is_barred(from, to) return plan.keeps_sites and from.singles == 0 and from.barred[to.site] end
   function measure.pick(query) return pick_by_load(plan, measure, query, least_gap() - tolerance / 2) end
   function measure.threshold() return sum.is_secondary and least_gap() or tolerance end
   function measure.list(from, to) return list_movable(plan, from, to, candidates) end
   function measure.apply(from, to, exchange)
+    -- Beside a member that cannot be helped, the search also evens out members that are close together. Noise alone
+    -- would keep finding such pairs, so they do not end a rest.
+    if is_noisy(sum, exchange.p) and not (measure.is_active() or measure.is_uneven(from, to)) then
+      return obstacles.SIZES
+    end
     local move = { p = exchange.p, from = from, to = to, reason = measure.describe(from, to) }
     return move_or_exchange(plan, move, exchange.back)
   end
@@ -201,11 +218,12 @@ local function even_replicas(plan, sum)
     sums.check_name(plan, "metric", sum.metric)
   end
   local widening = sums.widening(plan, sum.metric)
+  sum.is_unfinished = sums.is_unfinished(plan, sum.metric)
   local pools = (sum.is_secondary or is_reported) and plan.pools or {}
   for pool in search.rotate(plan, pools) do
     even.move(plan, pool, new_replica_measure(plan, sum, pool, widening))
   end
-  plan.is_resting = not is_balancing(plan)
+  plan.is_resting = not is_balancing(plan, sum)
   if not pools[1] then
     return
   end
@@ -222,6 +240,25 @@ local function even_replicas(plan, sum)
   end
 end
 
+---Returns how much of its limit a later balance must leave unused if the reports vary.
+---
+---Without a margin, it would fill the gap up to where this goal starts again, and noise would keep both of them busy. A
+---fleet at rest keeps a wider one, or one more partition would fit each time that noise shifts the averages.
+---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member): number
+local function find_noise_margin(plan, sum, from, to)
+  local margin = RESTING_MARGIN
+  if is_balancing(plan, sum) then
+    margin = ACTIVE_MARGIN
+  end
+  -- A further metric must still find an exchange in an even fleet. So it allows only for the noise of these members'
+  -- sums, which falls with the number of their partitions.
+  if plan.goal.metric then
+    margin = margin / math.sqrt(math.max(1, math.min(from.singles + from.replicas, to.singles + to.replicas)))
+  end
+  local mean = sums.summarize(plan, sum, plan.pool_of[to.pool]).mean
+  return margin * plan.options.tolerance * mean * math.min(from[sum.scale], to[sum.scale])
+end
+
 ---Members carry their share of a reported number. Without reports, the goal does nothing.
 ---@type fun(plan: engine.Plan, goal: engine.Goal)
 function load.load(plan, goal)
@@ -230,6 +267,10 @@ function load.load(plan, goal)
   goal.cause = "balance"
   function goal.accepts(_, p, from, to, back)
     local net = value_of(p) - (back and value_of(back) or 0)
+    -- Noise can also turn the sign of an exchange, so both of its halves keep the margin.
+    if p ~= back and is_noisy(sum, p) and IS_LATER_BALANCE[plan.goal.balances] then
+      net = net + find_noise_margin(plan, sum, from, to)
+    end
     return net <= 0 or net <= sums.find_limit(plan, sum, from, to)
   end
   function goal.plan() even_replicas(plan, sum) end

@@ -14,6 +14,7 @@ local sums = {}
 ---@field value fun(p: engine.Partition): number
 ---@field read fun(m: engine.Member): number returns the member's sum, after reading the stored part if need be
 ---@field is_secondary? boolean it is not the sum of `metric` over the replicas, which the survey has
+---@field is_unfinished? boolean see sums.is_unfinished
 ---@field summaries table<table, engine.Summary> by pool
 
 ---@class engine.Summary
@@ -24,8 +25,10 @@ local sums = {}
 sums.QUICK = 30000 -- replicas that can be read while a client or an election waits
 
 local AVERAGED = 20 -- reports after which the average of a rate is steady
+local WINDOW = 40   -- reports that a full average covers
 local SAMPLED = 6   -- reports before which nothing shows how noisy a worker is
 local SETTLED = 60  -- reports after which the averages of bursty shards no longer get steadier
+local REPORT_S = 60 -- the longest time between two reports
 -- What `veena worker` reports, and the difference between two workers that is never worth the restart of a shard.
 local SHARD_METRICS = { cpu = 0.1, memory = 64 << 20 }
 
@@ -67,13 +70,12 @@ function sums.check_name(plan, parameter, metric)
   end
 end
 
----Returns the factor by which the tolerance is wider while the averages are young. An election restarts them, and a new
----group of workers begins its own. Their error then falls with the square root of the number of reports.
----@type fun(plan: engine.Plan, metric: string): number
-function sums.widening(plan, metric)
-  local may_be_young = metric ~= "bytes" and (plan.cluster.leader_for_s < 60 * AVERAGED or fleet.is_of_workers(plan))
-  if not may_be_young then
-    return 1
+---Returns the number of reports in the oldest averages, or 0 if there are none or must be `enough` by now.
+---@type fun(plan: engine.Plan, metric: string, enough: integer): number
+local function count_reports(plan, metric, enough)
+  local is_new_leader = plan.cluster.leader_for_s < REPORT_S * enough
+  if metric == "bytes" or not (is_new_leader or fleet.is_of_workers(plan)) then
+    return 0
   end
   local reports = 0.0
   for _, m in ipairs(plan.eligible) do
@@ -81,6 +83,25 @@ function sums.widening(plan, metric)
       reports = math.max(reports, m.ledger.reports)
     end
   end
+  return reports
+end
+
+---Returns true if balancing has begun while the averages were young, and they are steady now. It had to stop at a wider
+---tolerance, which can leave the fleet just below the real one, where noise would start it again at any time.
+---@type fun(plan: engine.Plan, metric: string): boolean
+function sums.is_unfinished(plan, metric)
+  local reports = count_reports(plan, metric, WINDOW)
+  if reports < AVERAGED or reports >= WINDOW then
+    return false
+  end
+  return plan.now - plan.survey.moved_at < math.min(plan.cluster.leader_for_s, REPORT_S * reports)
+end
+
+---Returns the factor by which the tolerance is wider while the averages are young. An election restarts them, and a new
+---group of workers begins its own. Their error then falls with the square root of the number of reports.
+---@type fun(plan: engine.Plan, metric: string): number
+function sums.widening(plan, metric)
+  local reports = count_reports(plan, metric, AVERAGED)
   if reports == 0 or reports >= AVERAGED then
     return 1
   end

@@ -38,7 +38,12 @@ local function find_share(plan, state, m, topic)
 end
 
 ---Returns true if the member is skewed once it leads `added` more partitions of the topic.
----@type fun(plan: engine.Plan, state: engine.TopicLeaderSearch, m: engine.Member, topic: string, added: integer): boolean
+---@param plan engine.Plan
+---@param state engine.TopicLeaderSearch
+---@param m engine.Member
+---@param topic string
+---@param added integer
+---@return boolean
 local function is_skewed(plan, state, m, topic, added)
   local share = find_share(plan, state, m, topic)
   local count = model.leads(plan, m, topic) + added

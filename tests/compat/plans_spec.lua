@@ -16,12 +16,12 @@ local FALSE_EXCHANGES = {
 	["released goal, urgent true, seed 29009"] = "released goal, urgent true, seed 29009, pass 6 rebalance",
 }
 -- In these groups of workers, 0.6.0 plans a change that the core's pacing would break up.
-local BROKEN_BY_PACING = { 2, 3, 4, 7, 11, 12, 15, 22, 25, 27, 28, 30, 32, 43, 45, 51, 52, 55, 58, 60, 61, 63, 66, 68, 70,
-	73, 76, 78, 81, 82, 87, 89, 92, 95, 96 }
+local BROKEN_BY_PACING = { 2, 3, 4, 7, 11, 12, 15, 22, 25, 27, 28, 30, 32, 43, 45, 51, 52, 55, 58, 60, 61, 63, 66,
+	68, 70, 73, 76, 78, 81, 82, 87, 89, 92, 95, 96 }
 -- 0.6.0 leaves the leaders of a topic skewed. A run parts at the first pass that spreads them, if 0.6.0 plans nothing.
 local SPREADS_LEADERS = "reason=%S+ leads %d+ of "
 
--- Returns the decisions of one part of plans/trace.lua, each with its `instructions`, its `text`, its `name` and its `run`.
+-- Returns the decisions of one part of plans/trace.lua, each with its `instructions`, `text`, `name` and `run`.
 local function trace(program, part)
 	local decisions = {}
 	local output = release.run("%s run tests/compat/plans/trace.lua %s %s %d", program, release.tree, part, SEEDS)

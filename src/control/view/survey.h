@@ -44,7 +44,7 @@ struct survey_member {
 struct survey_query {
 	struct str metric, label;
 	bool with_history;
-	bool with_shared; /* List the partitions with two replicas in a site; they are always counted. */
+	bool with_shared;  /* List the partitions with two replicas in a site; they are always counted. */
 	bool with_leaders; /* the same for SURVEY_SKEWED_LEADER */
 	const struct survey_member *members;
 	size_t count;

@@ -1,0 +1,108 @@
+-- Steady loads bring every fleet to rest, through the leader's own controllers and their pacing, and in a good balance.
+--
+-- REST_SEEDS=FIRST-LAST selects the fleets. Even seeds draw workers, and odd ones brokers.
+
+local veena = require "veena.spec"
+
+local fleets = dofile("spec/rest/fleets.lua")
+local plain_search = dofile("spec/rest/plain_search.lua")
+
+local FIRST, LAST = (os.getenv("REST_SEEDS") or "1-8"):match("^(%d+)%-(%d+)$")
+local HOUR_S = 3600
+-- A fleet is at rest after this many reports without a change. That is longer than the engine's longest waits: for
+-- steady averages, and for 10 minutes after a move.
+local QUIET_REPORTS = 66
+local NOISE = 0.1
+
+---Returns the report of the hour after the fleet has come to rest, and the cluster at its end.
+---@type fun(fleet: rest.Fleet, noise: number): table, table
+local function watch_rest(fleet, noise)
+  local policies = { rebalance = veena.shipped("rebalance", fleet.params) }
+  fleet.options.noise = noise
+  local members = veena.brokers(veena.cluster(fleet.description), fleet.options)
+  local quiet_s = QUIET_REPORTS * fleet.options.report_s
+  local report = members:settle(policies, { quiet_s = quiet_s, limit_s = 4 * HOUR_S })
+  assert(report.converged, ("no rest after %d moves: %s"):format(#report.moves, report.reason))
+  return members:settle(policies, { quiet_s = HOUR_S, limit_s = HOUR_S }), members.cluster
+end
+
+---@type fun(moves: table[]): string
+local function describe_moves(moves)
+  local lines = {}
+  for i, move in ipairs(moves) do
+    lines[i] = ("%s/%d from %s to %s: %s"):format(move.topic, move.partition, move.from, move.to, move.reason)
+  end
+  return table.concat(lines, "\n")
+end
+
+describe("a fleet with steady loads", function()
+  for seed = tonumber(FIRST), tonumber(LAST) do
+    it("comes to rest, seed " .. seed, function()
+      local fleet = fleets.draw(seed)
+      local hour, c = watch_rest(fleet, 0)
+      assert.equal("", describe_moves(hour.moves))
+      assert.equal(0, hour.leader_changes)
+      assert.is_nil(plain_search.find_move(fleet, c, 0))
+      assert.is_nil(plain_search.find_transfer(fleet, c))
+    end)
+
+    it("nearly comes to rest with noisy reports, seed " .. seed, function()
+      local fleet = fleets.draw(seed)
+      local hour, c = watch_rest(fleet, NOISE)
+      assert(#hour.moves <= math.max(2, #fleet.description.assignments / 100), describe_moves(hour.moves))
+      assert.is_nil(plain_search.find_move(fleet, c, NOISE))
+    end)
+  end
+
+  it("fails the plain search if nothing is done", function()
+    local moves = 0
+    local transfers = 0
+    for seed = 1, 20 do
+      local fleet = fleets.draw(seed)
+      local c = veena.cluster(fleet.description)
+      if plain_search.find_move(fleet, c, NOISE) then
+        moves = moves + 1
+      end
+      if plain_search.find_transfer(fleet, c) then
+        transfers = transfers + 1
+      end
+    end
+    assert(moves >= 10 and transfers >= 5, ("%d fleets need a move, and %d a transfer"):format(moves, transfers))
+  end)
+end)
+
+describe("workers at rest with noisy reports", function()
+  ---Returns three workers that have 16 equal shards each, and steady averages.
+  local function start(policies)
+    local description = { members = {}, topics = { { name = "jobs", partitions = 48 } }, assignments = {} }
+    for i = 1, 3 do
+      description.members[i] = { id = "w" .. i, kind = "worker" }
+    end
+    for number = 0, 47 do
+      description.assignments[number + 1] = { topic = "jobs", partition = number, owner_id = "w" .. number // 16 + 1,
+        stats = { cpu = 1, memory = 1e9 } }
+    end
+    local workers = veena.brokers(veena.cluster(description), { noise = NOISE })
+    workers:after{ seconds = HOUR_S }
+    assert.same({}, workers:settle(policies).moves)
+    return workers
+  end
+
+  it("still even out a second metric that changes", function()
+    local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "cpu,memory" }) }
+    local workers = start(policies)
+    for number = 0, 5 do
+      workers:set_load("jobs", number, { memory = 3e9 })
+    end
+    assert.is_true(workers:settle(policies).converged)
+    assert.near(20e9, workers:load("w1", "memory"), 2e9)
+  end)
+
+  it("still give a new worker its share", function()
+    local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "cpu" }) }
+    local workers = start(policies)
+    workers:with{ members = { { id = "w4", kind = "worker" } } }
+    assert.is_true(workers:settle(policies).converged)
+    assert.same({ w1 = 12, w2 = 12, w3 = 12, w4 = 12 }, workers.cluster:holders("jobs"))
+  end)
+end)

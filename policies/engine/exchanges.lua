@@ -17,8 +17,16 @@ local exchanges = {}
 ---@field is_active fun(): boolean balancing has started
 ---@field is_secondary? boolean not the sum of `metric`, which single moves even out whatever the partitions' sizes
 ---@field spare? fun(from: engine.Member, to: engine.Member): number the load that an earlier goal lets a change shift
+---@field noisy_limit? fun(): engine.Limit? replaces `spare`; it is known once `list` has asked the earlier goals
 ---@field list fun(from: engine.Member, to: engine.Member): engine.Partition[], engine.Obstacle? what may change hands
 ---@field apply fun(from: engine.Member, to: engine.Member, exchange: engine.Exchange): engine.Obstacle?
+
+---What an earlier goal lets an exchange shift. The search tries only two partners for each partition, and noise keeps
+---changing which. So it must skip those beyond the limit, or it would find one more permitted exchange now and then.
+---@class engine.Limit
+---@field obstacle engine.Obstacle
+---@field value fun(p: engine.Partition): number
+---@field spare fun(from: engine.Member, to: engine.Member): number
 
 ---@class engine.Exchange
 ---@field p engine.Partition what the fuller member gives
@@ -46,10 +54,14 @@ end
 ---Returns the partitions with their values, lightest first.
 ---@type fun(measure: engine.SumMeasure, partitions: engine.Partition[]): engine.Weighed[]
 local function weigh(measure, partitions)
+  local limit = measure.noisy_limit and measure.noisy_limit()
   local list = {}
   for i = 1, #partitions do
     local p = partitions[i]
     list[i] = { p = p, value = measure.value(p), load = p.load }
+    if limit then
+      list[i].load = limit.value(p)
+    end
   end
   table.sort(list, is_lighter)
   return list
@@ -63,7 +75,7 @@ end
 ---@param given engine.Weighed[]
 ---@param taken engine.Weighed[]
 ---@return engine.Exchange[] exchanges the best first
----@return boolean is_limited an earlier goal has ruled one out
+---@return engine.Obstacle? limited_by the earlier goal that has ruled one out
 local function list_exchanges(plan, measure, from, to, given, taken)
   local field = measure.field
   local scale = measure.scale
@@ -78,13 +90,20 @@ local function list_exchanges(plan, measure, from, to, given, taken)
   end
   local most_load = math.huge
   local least_load = -math.huge
-  if measure.spare then
-    most_load = measure.spare(from, to)
-    least_load = -measure.spare(to, from)
+  local spare = measure.spare
+  local limit = measure.noisy_limit and measure.noisy_limit()
+  local obstacle = obstacles.LOAD
+  if limit then
+    spare = limit.spare
+    obstacle = limit.obstacle
+  end
+  if spare then
+    most_load = spare(from, to)
+    least_load = -spare(to, from)
   end
 
   local list = {}
-  local is_limited = false
+  local limited_by
   local looks = 0
   local at = 1
   for _, a in ipairs(given) do
@@ -106,13 +125,13 @@ local function list_exchanges(plan, measure, from, to, given, taken)
           list[#list + 1] = { p = a.p, back = b.p, gain = gain }
           break
         end
-        is_limited = true
+        limited_by = obstacle
       end
     end
   end
   charge(plan.budget, 40 * looks)
   table.sort(list, function(a, b) return a.gain > b.gain end)
-  return list, is_limited
+  return list, limited_by
 end
 
 ---Plans the exchange or move that narrows the gap between two members most. Returns nil, or else the obstacle.
@@ -124,8 +143,8 @@ local function narrow(plan, measure, from, to)
   end
   local taken = weigh(measure, from.responsive and measure.list(to, from) or {})
   table.insert(taken, 1, { value = 0, load = 0 }) -- Taking nothing in return makes a single move.
-  local candidates, is_limited = list_exchanges(plan, measure, from, to, weigh(measure, given), taken)
-  obstacle = is_limited and obstacles.LOAD or SIZES
+  local candidates, limited_by = list_exchanges(plan, measure, from, to, weigh(measure, given), taken)
+  obstacle = limited_by or SIZES
   for _, exchange in ipairs(candidates) do
     obstacle = measure.apply(from, to, exchange)
     if not obstacle then

@@ -206,6 +206,7 @@ local function new_replica_measure(plan, sum, pool, widening)
     return move_or_exchange(plan, move, exchange.back)
   end
   measure.spare = plan.load_limit
+  function measure.noisy_limit() return plan.noisy_limit end
   return measure
 end
 
@@ -264,12 +265,25 @@ end
 function load.load(plan, goal)
   local sum = sums.new(plan, goal, "sums")
   local value_of = sum.value
+  ---@type engine.Limit
+  local noisy_limit = {
+    obstacle = obstacles.of_goal(goal.name),
+    value = value_of,
+    spare = function(from, to)
+      return sums.find_limit(plan, sum, from, to) - find_noise_margin(plan, sum, from, to)
+    end,
+  }
   goal.cause = "balance"
   function goal.accepts(_, p, from, to, back)
     local net = value_of(p) - (back and value_of(back) or 0)
-    -- Noise can also turn the sign of an exchange, so both of its halves keep the margin.
-    if p ~= back and is_noisy(sum, p) and IS_LATER_BALANCE[plan.goal.balances] then
-      net = net + find_noise_margin(plan, sum, from, to)
+    if is_noisy(sum, p) and IS_LATER_BALANCE[plan.goal.balances] then
+      if plan.goal ~= goal then
+        plan.noisy_limit = plan.noisy_limit or noisy_limit
+      end
+      -- Noise can also turn the sign of an exchange, so both of its halves keep the margin.
+      if p ~= back then
+        net = net + find_noise_margin(plan, sum, from, to)
+      end
     end
     return net <= 0 or net <= sums.find_limit(plan, sum, from, to)
   end

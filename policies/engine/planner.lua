@@ -65,6 +65,7 @@ local planner = {}
 ---@class engine.PlanLessons
 ---@field keeps_sites? boolean the goal that spreads over the sites has run
 ---@field load_limit? fun(from: engine.Member, to: engine.Member): number the most load that a change may shift
+---@field noisy_limit? engine.Limit that of the first goal for a load that has seen its reports vary
 ---@field is_resting? boolean the goal for the load has found no recent move
 
 local SEARCH_S = 180         -- how long passes may find no permitted move before the reason stops saying so

@@ -18,6 +18,8 @@ local FALSE_EXCHANGES = {
 -- In these groups of workers, 0.6.0 plans a change that the core's pacing would break up.
 local BROKEN_BY_PACING = { 2, 3, 4, 7, 11, 12, 15, 22, 25, 27, 28, 30, 32, 43, 45, 51, 52, 55, 58, 60, 61, 63, 66,
 	68, 70, 73, 76, 78, 81, 82, 87, 89, 92, 95, 96 }
+-- These runs balance a noisy rate. Its averages now leave out warm-ups, and later goals keep a margin from it.
+local NOISY_RATES = { "reports' seed 8", "reports' seed 9" }
 -- 0.6.0 leaves the leaders of a topic skewed. A run parts at the first pass that spreads them, if 0.6.0 plans nothing.
 local SPREADS_LEADERS = "reason=%S+ leads %d+ of "
 
@@ -36,6 +38,9 @@ end
 local function find_partings(old, new)
 	local is_parting = {}
 	for _, name in pairs(FALSE_EXCHANGES) do
+		is_parting[name] = true
+	end
+	for _, name in ipairs(NOISY_RATES) do
 		is_parting[name] = true
 	end
 	for _, seed in ipairs(BROKEN_BY_PACING) do
@@ -73,10 +78,11 @@ describe("the decisions of 0.6.0", function()
 	for _, part in ipairs(release.version == "0.6.0" and PARTS or {}) do
 		it("are made again, within their budget: " .. part, function()
 			local old, new = trace(release.veena, part), trace(VEENA, part)
+			local traced = #old
 			local is_parting = find_partings(old, new)
 			old = drop_parted(old, is_parting)
 			new = drop_parted(new, is_parting)
-			assert(#old >= SEEDS)
+			assert(traced >= SEEDS and #old >= traced / 2)
 			for i, decision in ipairs(old) do
 				assert.equal(decision.text, new[i] and new[i].text)
 				assert(new[i].instructions <= decision.instructions * GROWTH,

@@ -78,7 +78,7 @@ describe("policy tools", function()
 		assert.equal(3, #node:get("/v1/assignments?owner=b1", 200).json.assignments)
 		local id = node:get("/v1/decisions?kind=placement&topic=t", 200).json.decisions[1].id
 		veena(("policy fixture %s %s"):format(id, dir))
-		assert.matches("5 successes / 0 failures", veena("policy test " .. dir))
+		assert.matches("7 successes / 0 failures", veena("policy test " .. dir))
 
 		node:post("/v1/topics", { name = "s", schema = { exclusiveMinimum = 0 } }, 201)
 		assert.matches("minimum", node:put("/v1/topics/s/schema/2", { minimum = 0 }, 400).json.error)

@@ -9,14 +9,27 @@
 #include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/workers/names.h"
+#include "fsm/workers/runs.h"
 #include "fsm/workers/workers_internal.h"
 
 #define FORMER STR_LIT("shard_former")
 #define PROBE STR_LIT("worker_probe")
 
+#define RECOVERED_MS 15000 /* A shard that has failed returns once it has run for this long. */
+#define STABLE_MS 60000    /* A failure after a run of this length has nothing to do with the earlier ones. */
+
+/* Why the shard has left. These values are stored, and all but the first need format 7. */
+enum departure {
+	DEPARTURE_FORCED,         /* The worker stopped, expired, was drained or went into maintenance. */
+	DEPARTURE_FAILED,         /* The shard failed there. That machine may be broken, so it does not return. */
+	DEPARTURE_SHARED_FAILURE, /* It then failed on another worker too, so the first one was not the cause. */
+	DEPARTURE_SENT_BACK,      /* It has been moved back after that. If it fails there again, it stays away. */
+};
+
 struct former_owner {
 	struct str name, user;
-	uint64_t left_ms;                     /* steady time */
+	uint32_t departure;
+	uint64_t left_ms;                     /* steady time; after a failure, that of its last failure or start */
 	raft_index registration, heard_index; /* The worker's registration, and its last heartbeat by then. */
 };
 
@@ -26,6 +39,7 @@ static const struct field former_fields[] = {
 	FIELD(U64, former_owner, left_ms, "left_ms", 0),
 	FIELD(U64, former_owner, registration, "registration", 0),
 	FIELD(U64, former_owner, heard_index, "heard_index", 0),
+	FIELD(U32, former_owner, departure, "departure", FIELD_OMITEMPTY),
 };
 static const struct record_type former_type = RECORD_TYPE("former owner", former_owner, former_fields);
 
@@ -63,17 +77,27 @@ static bool get_former(struct store_txn *txn, struct str topic, uint32_t partiti
 	       steady_ms < out->left_ms + FSM_FORMER_OWNER_MS;
 }
 
+static bool has_run_for(struct store_txn *txn, struct str topic, uint32_t partition, const struct former_owner *former,
+                        uint64_t steady_ms, uint64_t duration_ms)
+{
+	return steady_ms >= former->left_ms + duration_ms && fsm_get_run(txn, topic, partition).state == SHARD_RUNNING;
+}
+
 struct str fsm_find_former_owner(struct store_txn *txn, struct str topic, uint32_t partition, uint64_t steady_ms)
 {
 	struct former_owner former;
 	struct str newest = STR_LIT("");
 	raft_index newest_index = 0;
-	if (!get_former(txn, topic, partition, steady_ms, &former))
+	if (!get_former(txn, topic, partition, steady_ms, &former) || former.departure == DEPARTURE_FAILED)
 		return newest;
 	/* Workers that share a name share a machine, so a shard on any of them is at home. */
 	const struct str owner = fsm_shard_owner(txn, topic, partition).owner;
 	if (has_identity(txn, owner, former.name, former.user))
 		return owner;
+	/* A return while the outage lasts would fail, and count against the former owner. */
+	if (former.departure != DEPARTURE_FORCED && owner.len > 0 &&
+	    !has_run_for(txn, topic, partition, &former, steady_ms, RECOVERED_MS))
+		return newest;
 	for (struct str id = { 0 }; fsm_next_worker_named(txn, former.name, &id) == 0;) {
 		const raft_index registration = get_registration(txn, id);
 		/* A namesake that ran beside the former owner is another process, with shards of its own. */
@@ -96,35 +120,97 @@ static int is_being_emptied(struct apply *a, struct str id, bool *out)
 	return rc == FSM_MEMBER_NOT_FOUND ? 0 : rc;
 }
 
+static int put_former(struct apply *a, struct str topic, uint32_t partition, struct former_owner *former)
+{
+	uint8_t key[STORE_KEY_MAX];
+	former->left_ms = steady_time_of(a);
+	return worker_row_put(a, key_held(key, FORMER, topic, partition), &former_type, former);
+}
+
+static int forget_former(struct apply *a, struct str topic, uint32_t partition)
+{
+	uint8_t key[STORE_KEY_MAX];
+	return fsm_del(a, STORE_X_STATE, key_held(key, FORMER, topic, partition));
+}
+
+/* Makes the present owner the former one. */
+static int remember_owner(struct apply *a, const struct place *p, enum departure departure)
+{
+	struct fsm_broker owner;
+	const int rc = fsm_get_broker(a->txn, p->owner, &owner);
+	if (rc)
+		return rc;
+	if (!has_own_name(p->owner))
+		return forget_former(a, p->topic, p->partition);
+	struct former_owner former = { .name = fsm_worker_name_of(p->owner),
+		                       .user = fsm_worker_user(a->txn, p->owner),
+		                       .departure = departure,
+		                       .registration = owner.registration,
+		                       .heard_index = owner.lease.from };
+	return put_former(a, p->topic, p->partition, &former);
+}
+
+int returns_on_state(struct apply *a, struct str topic, uint32_t partition, struct str owner, enum shard_state state)
+{
+	struct former_owner former;
+	if (!get_former(a->txn, topic, partition, steady_time_of(a), &former) || former.departure == DEPARTURE_FORCED)
+		return 0;
+	const bool is_home = has_identity(a->txn, owner, former.name, former.user);
+	/* Where the shard has settled, it has left the earlier failures behind. */
+	if (has_run_for(a->txn, topic, partition, &former, steady_time_of(a), STABLE_MS) &&
+	    (is_home || former.departure == DEPARTURE_FAILED))
+		return forget_former(a, topic, partition);
+	if (state == SHARD_FAILED && !is_home && former.departure == DEPARTURE_FAILED)
+		former.departure = DEPARTURE_SHARED_FAILURE;
+	return put_former(a, topic, partition, &former);
+}
+
+static int on_failed_release(struct apply *a, const struct place *p)
+{
+	struct former_owner former;
+	const int rc = returns_on_state(a, p->topic, p->partition, p->owner, SHARD_FAILED);
+	if (rc)
+		return rc;
+	if (!get_former(a->txn, p->topic, p->partition, steady_time_of(a), &former))
+		return remember_owner(a, p, DEPARTURE_FAILED);
+	if (!has_identity(a->txn, p->owner, former.name, former.user))
+		return 0;
+	if (former.departure == DEPARTURE_SENT_BACK)
+		return forget_former(a, p->topic, p->partition);
+	return former.departure == DEPARTURE_FORCED ? remember_owner(a, p, DEPARTURE_FAILED) : 0;
+}
+
 /* A shard keeps its former owner while it is a guest elsewhere, because in a rolling reboot its host stops next. It
- * forgets that owner when it leaves it for any other reason: it has failed there, or a policy or an operator wants it
- * elsewhere, and it must not move back. */
+ * forgets that owner when a policy or an operator moves it away from there, and it must not move back. A move in the
+ * midst of an outage does not count, since the balance then only follows the shards that fail. */
 int returns_on_release(struct apply *a, const struct place *p, enum release_cause cause)
 {
-	uint8_t bytes[STORE_KEY_MAX];
 	struct former_owner former;
-	struct fsm_broker owner;
 	bool is_emptied = false;
 	if (format_of(a) < FSM_FORMAT_6)
 		return 0;
-	if (get_former(a->txn, p->topic, p->partition, steady_time_of(a), &former) &&
-	    !has_identity(a->txn, p->owner, former.name, former.user))
-		return 0;
-	int rc = is_being_emptied(a, p->owner, &is_emptied);
-	if (rc == 0)
-		rc = fsm_get_broker(a->txn, p->owner, &owner);
+	if (cause == RELEASE_FAILED && format_of(a) >= FSM_FORMAT_7)
+		return on_failed_release(a, p);
+	const bool has_former = get_former(a->txn, p->topic, p->partition, steady_time_of(a), &former) &&
+	                        former.departure != DEPARTURE_FAILED;
+	const bool is_after_outage = has_former && former.departure == DEPARTURE_SHARED_FAILURE;
+	if (has_former && !has_identity(a->txn, p->owner, former.name, former.user)) {
+		if (!is_after_outage || !has_identity(a->txn, p->target, former.name, former.user))
+			return 0;
+		former.departure = DEPARTURE_SENT_BACK;
+		return put_former(a, p->topic, p->partition, &former);
+	}
+	const int rc = is_being_emptied(a, p->owner, &is_emptied);
 	if (rc)
 		return rc;
-	const struct str key = key_held(bytes, FORMER, p->topic, p->partition);
-	const bool must_leave = cause == RELEASE_WORKER_GONE || (cause == RELEASE_REPORTED && is_emptied);
-	if (!must_leave || !has_own_name(p->owner))
-		return fsm_del(a, STORE_X_STATE, key);
-	former = (struct former_owner){ .name = fsm_worker_name_of(p->owner),
-		                        .user = fsm_worker_user(a->txn, p->owner),
-		                        .left_ms = steady_time_of(a),
-		                        .registration = owner.registration,
-		                        .heard_index = owner.lease.from };
-	return worker_row_put(a, key, &former_type, &former);
+	if (cause == RELEASE_WORKER_GONE || (cause == RELEASE_REPORTED && is_emptied))
+		return remember_owner(a, p, DEPARTURE_FORCED);
+	if (is_after_outage && !has_run_for(a->txn, p->topic, p->partition, &former, steady_time_of(a), RECOVERED_MS))
+		return 0;
+	if (format_of(a) >= FSM_FORMAT_7 && !(has_former && former.departure == DEPARTURE_SENT_BACK) &&
+	    fsm_get_run(a->txn, p->topic, p->partition).state == SHARD_FAILED)
+		return remember_owner(a, p, DEPARTURE_FAILED);
+	return forget_former(a, p->topic, p->partition);
 }
 
 int returns_forget_topic(struct apply *a, struct str topic)

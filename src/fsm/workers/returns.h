@@ -2,6 +2,7 @@
  *
  * Every registration has a new id, so a shard remembers the name and user of a worker that it had to leave. This
  * affects placement only, and is recorded from format 6 on. Workers without a name of their own are not remembered.
+ * From format 7, a shard also remembers a worker on which it has failed, but only once it has failed elsewhere too.
  *
  * Ownership: strings are borrowed from the transaction.   Thread: any, each with its own transaction.
  */

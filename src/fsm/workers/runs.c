@@ -100,6 +100,9 @@ int run_report(struct apply *a, struct str worker, const struct shard_status *s)
 	const enum shard_state state = shard_state_parse(s->state);
 	struct fsm_run run = fsm_get_run(a->txn, s->topic, s->partition);
 	if (state != run.state) {
+		const int rc = returns_on_state(a, s->topic, s->partition, worker, state);
+		if (rc)
+			return rc;
 		run.is_planned = format_of(a) >= FSM_FORMAT_6 && run.state == SHARD_RUNNING &&
 		                 state == SHARD_STARTING && str_is(s->error, SHARD_RESTARTING);
 		run.state = state;

@@ -61,6 +61,9 @@ MUST_CHECK int names_forget_outdated(struct apply *a);
 enum release_cause { RELEASE_REPORTED, RELEASE_FAILED, RELEASE_WORKER_GONE };
 /* Call it before the shard leaves its owner, and while that worker is still a member. */
 MUST_CHECK int returns_on_release(struct apply *a, const struct place *p, enum release_cause cause);
+/* Call it before the shard's run changes to that state. */
+MUST_CHECK int returns_on_state(struct apply *a, struct str topic, uint32_t partition, struct str owner,
+                                enum shard_state state);
 MUST_CHECK int returns_forget_topic(struct apply *a, struct str topic);
 MUST_CHECK int returns_probe_predecessors(struct apply *a, struct str id); /* at its first heartbeat */
 MUST_CHECK int returns_end_probe(struct apply *a, struct str id);          /* at any heartbeat, and at its end */

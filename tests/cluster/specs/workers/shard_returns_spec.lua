@@ -1,6 +1,7 @@
 -- A shard returns to the worker that it had to leave.
 
 local Fleet = require "cluster.fleet"
+local commands = require "cluster.worker_commands"
 local harness = require "cluster.harness"
 
 local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
@@ -85,6 +86,44 @@ describe("shards", function()
 		fleet:wait("the shards have returned", function() return #restarted.shards == 4 end)
 		await_layout(node, fleet, before)
 		assert.same(others, { workers.w1.shards, workers.w3.shards })
+	end)
+
+	harness.case("return after an outage of all their commands #extended", commands.OPTIONS, function(c)
+		local node = commands.set_up(c, 20, { partitions = 6 })
+		local outage = c.log .. ".outage"
+		local function running()
+			for _, route in ipairs(node:get("/v1/topics/jobs/routes", 200).json.routes) do
+				if not route.alive then return nil end
+			end
+			return node:get("/v1/summary", 200).json.moving == 0 and machines(node)
+		end
+		node:post("/v1/control/placement/pause", { reason = "test" }, 200)
+		for _, name in ipairs(NAMES) do
+			local w = commands.start(c, name, 'until [ -e "$0.outage" ]; do sleep 0.1; done; exit 1')
+			commands.wait_for(w.out, "registered")
+		end
+		node:post("/v1/control/placement/resume", "{}")
+		local before = harness.eventually(30000, "all shards run", running)
+
+		commands.write(outage, "")
+		local is_away, count = {}, 0
+		harness.eventually(60000, "each shard has failed on another worker", function()
+			local number = 0
+			local routes = node:get("/v1/topics/jobs/routes", 200).json.routes
+			for home in before:gmatch("%S+") do
+				number = number + 1
+				local route = routes[number]
+				if route.fault == "failed" and not route.leader:find(home, 1, true) and not is_away[number] then
+					is_away[number], count = true, count + 1
+				end
+			end
+			return count == 6
+		end)
+		os.remove(outage)
+		-- If the last failures have all been on one worker, that gets no shard for five minutes.
+		harness.eventually(420000, "the shards are back on " .. before, function()
+			return running() == before, machines(node)
+		end)
 	end)
 
 	Fleet.case("do not make the push of an older copy of the layout ask for consent", Fleet.jobs(2), function(fleet)

@@ -259,6 +259,19 @@ describe("the order of repairs", function()
     assert.equal("repair", r.intents[1].cause)
   end)
 
+  it("starts the largest of the partitions that reject writes first, and each on a target of its own", function()
+    local c = fleet({ { name = "t", min_in_sync = 2, "a x y 1", "b x y 30", "a x y 20" }, many("full", 2, "c d e 90") })
+    local order, is_target = {}, {}
+    for _, intent in ipairs(veena.try(rebuilds, c).intents) do
+      if intent.to and intent.topic == "t" then
+        assert(not is_target[intent.to])
+        is_target[intent.to] = true
+        table.insert(order, intent.partition)
+      end
+    end
+    assert.same({ 1, 2, 0 }, order)
+  end)
+
   it("counts what still waits", function()
     local c = fleet({ many("safe", 40, "a b x", "b c y"), many("twice", 2, "d x y"), many("lost", 3, "c d"),
       many("drained", 7, "a b f") }, { max_moves = 4 })

@@ -206,6 +206,36 @@ local function find_last_resort(plan, queue, need, obstacle)
   return nil, obstacle
 end
 
+---Copies into one broker share its bandwidth. While a partition rejects writes, speed matters more than a second
+---move later on, so this keeps only the responsive targets that receive the fewest copies, in flight or drafted.
+---@type fun(plan: engine.Plan, queue: engine.Queue, targets: engine.Member[]): engine.Member[]
+local function keep_least_busy(plan, queue, targets)
+  local drafted = {}
+  for _, draft in ipairs(queue.drafts) do
+    drafted[draft.first] = (drafted[draft.first] or 0) + 1
+  end
+  charge(plan.budget, 10 * #queue.drafts)
+  local kept = targets
+  local fewest = math.huge
+  for _, m in ipairs(targets) do
+    local copies = (plan.slots.incoming[m] or 0) + (drafted[m] or 0)
+    if m.responsive and copies < fewest then
+      kept = { m }
+      fewest = copies
+    elseif m.responsive and copies == fewest then
+      table.insert(kept, m)
+    end
+  end
+  return kept
+end
+
+---Returns true if the partition rejects writes, or one that is being repaired does.
+---@type fun(plan: engine.Plan, p: engine.Partition): boolean
+local function is_outage(plan, p)
+  local riskiest = plan.risks and plan.risks.groups[1]
+  return plan.flight.has_outage or riskiest and riskiest.rejects_writes or model.rejects_writes(plan, p)
+end
+
 ---Returns the draft, or else nil and the obstacle.
 ---@type fun(plan: engine.Plan, queue: engine.Queue, need: engine.Need): engine.Draft?, engine.Obstacle?
 local function find_target(plan, queue, need)
@@ -213,6 +243,9 @@ local function find_target(plan, queue, need)
   local targets, obstacle = list_targets(plan, members, need)
   while not targets[1] and objections.waive_next(need) do
     targets, obstacle = list_targets(plan, members, need)
+  end
+  if targets[2] and need.cause.kind == "repair" and need.p.bytes > 0 and is_outage(plan, need.p) then
+    targets = keep_least_busy(plan, queue, targets)
   end
   if targets[1] then
     local draft = choose_target(plan, need, targets)

@@ -12,6 +12,7 @@ local flight = {}
 ---@class engine.Flight
 ---@field is_copying table<engine.Partition, boolean>
 ---@field may_abort_repair? boolean a repair replaces a replica whose member is alive, and may stay
+---@field has_outage? boolean a partition rejects writes until its copy has finished
 ---@field has_drain boolean a member is draining
 ---@field is_leaving table<engine.Member, boolean> the draining members from which a move is in flight
 
@@ -54,6 +55,8 @@ local function continue(plan, move, replica)
       list = "optional"
     elseif not model.rejects_writes(plan, p) then
       list = "needed"
+    else
+      plan.flight.has_outage = true
     end
   end
   local done = replica and replica.leo or p.record.progress and p.record.progress.copied_bytes or 0

@@ -19,6 +19,7 @@ local repairs = {}
 ---@field only_goals? boolean it lists nothing else
 
 local CAUSES = causes.BY_NAME
+local SORTED_MAX = 100 -- partitions that reject writes, to order by size in one pass
 
 ---Returns the need to rebuild the dead or stalled replica on `m`, if one of the goals forbids it.
 ---@type fun(plan: engine.Plan, goals: engine.Goal[], p: engine.Partition, m: engine.Member): engine.Need?
@@ -104,6 +105,28 @@ local function draft_repair(plan, queue, scope, p)
   end
 end
 
+---A large copy that starts last would keep its partition from accepting writes long after the other slots are free.
+---@type fun(plan: engine.Plan, queue: engine.Queue, each: fun(visit: engine.Visitor), visit: engine.Visitor)
+local function each_largest_first(plan, queue, each, visit)
+  local sorted = {}
+  local position = {}
+  each(function(p)
+    table.insert(sorted, p)
+    position[p] = #sorted
+    return #sorted == SORTED_MAX or budget.is_quarter_spent(plan.budget)
+  end)
+  table.sort(sorted, function(a, b)
+    return a.bytes > b.bytes or a.bytes == b.bytes and position[a] < position[b]
+  end)
+  budget.charge(plan.budget, 200 * #sorted)
+  for _, p in ipairs(sorted) do
+    if not needs.wants_more(plan, queue) or visit(p) then
+      return
+    end
+  end
+  each(function(p) return not position[p] and visit(p) end)
+end
+
 ---The dead members that no goal forbids must not use up the work, so they get half of what is left. The goal's
 ---own step finds what that misses.
 ---@param plan engine.Plan
@@ -127,7 +150,11 @@ local function describe_group(plan, queue, scope, group)
   local function find_need(p)
     return list_needs_of(plan, scope, p)[1]
   end
-  return { key = group, kind = "repair", each = each, find_need = find_need }
+  local list = { key = group, kind = "repair", each = each, find_need = find_need }
+  if group.rejects_writes and plan.has_load then
+    list.each = function(visit) each_largest_first(plan, queue, each, visit) end
+  end
+  return list
 end
 
 ---Lists the groups in turn, until the queue is full. A group whose repairs find no target must not use up the work of

@@ -107,9 +107,13 @@ local function describe_wait(words, wait)
   return phrase(words, WAITS[wait.code], table.unpack(wait))
 end
 
----@type fun(refusal: engine.Refusal, subject: string): string
+---Without `subject`, the sentence is about a partition that has been named.
+---@type fun(refusal: engine.Refusal, subject: string?): string
 local function describe_refusal(refusal, subject)
-  local text = ("the rule %s holds back %s"):format(refusal.rule, subject)
+  local text = ("the rule %s holds it back"):format(refusal.rule)
+  if subject then
+    text = ("the rule %s holds back %s"):format(refusal.rule, subject)
+  end
   if refusal.reason then
     return ("%s: %s"):format(text, refusal.reason)
   end
@@ -189,7 +193,7 @@ local function describe_postponed(words, list)
     else
       wait.code = "rule"
       wait.rule = wait.refusal.rule
-      wait.reason = describe_refusal(wait.refusal, "it")
+      wait.reason = describe_refusal(wait.refusal)
     end
   end
 end

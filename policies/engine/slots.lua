@@ -32,6 +32,7 @@ local slots = {}
 ---@field is_reserved? boolean a deferred or displacing move needs the slots that become free
 ---@field member_share number
 ---@field copies table<engine.Member, integer> the copies in flight to or from each member
+---@field incoming table<engine.Member, integer> those to each member
 ---@field optional engine.OptionalMove[] the moves for the layout and for balance
 ---@field needed engine.OptionalMove[] the other moves that a partition which rejects writes may displace
 ---@field group? engine.PacedSlots the core's limit on the moves of a group of workers; nil for brokers
@@ -53,7 +54,8 @@ function slots.new(plan)
     member_share = math.max(1, max_moves * 3 // 4)
   end
   return { moves = max_moves, transfers = transfers, bytes = 0, moving = 0, deferred = {}, leaving_bytes = {},
-    restoring = 0, member_share = member_share, copies = {}, optional = {}, needed = {}, group = plan.cluster:pacing() }
+    restoring = 0, member_share = member_share, copies = {}, incoming = {}, optional = {}, needed = {},
+    group = plan.cluster:pacing() }
 end
 
 ---Returns the free slots for the kind of change that the current step plans.
@@ -118,6 +120,7 @@ local function count_copy(plan, move, sign)
   local copies = plan.slots.copies
   local source = move.p.leader
   copies[move.to] = (copies[move.to] or 0) + sign
+  plan.slots.incoming[move.to] = (plan.slots.incoming[move.to] or 0) + sign
   if source then
     copies[source] = (copies[source] or 0) + sign
   end

@@ -95,6 +95,13 @@ groups:
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.node }} cannot finish draining: {{ $labels.reason }}"
           runbook: "docs/operations/troubleshooting.md#nothing-moves"
+      - alert: VeenaEndlessMoves
+        expr: max by (cluster, job, namespace) (veena_partitions_moving_endlessly) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: the rebalance keeps changing {{ $value }} partitions"
+          runbook: "docs/operations/troubleshooting.md#endless_moves"
       - alert: VeenaServerIdentity
         expr: max by (cluster, job, namespace, code) (veena_alarm{code=~"other_cluster|server_(rolled_back|ahead|duplicate)"}) > 0
         labels: { severity: page }
@@ -142,7 +149,7 @@ groups:
           summary: "{{ or $labels.cluster $labels.job }}: brokers stop in {{ $value | humanizeDuration }}, when their token expires"
           runbook: "docs/operations/troubleshooting.md#token_expiring"
       - alert: VeenaAlarm
-        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back|leaders_accused"}) > 0
+        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back|leaders_accused|endless_moves|moves_held"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:

@@ -30,6 +30,8 @@ local CASES = {
 	{ ['veena_partitions_unhealthy{health="below_min_in_sync"'] = 2, fires = { VeenaBelowMinInSync = "page" } },
 	{ ['veena_partitions_unhealthy{health="under_replicated"'] = 2, fires = { VeenaUnderReplicated = "ticket" } },
 	{ ['veena_decommission_blocked{node="b1",reason="x"'] = 1, fires = { VeenaDrainBlocked = "ticket" } },
+	{ veena_partitions_moving_endlessly = 3, ['veena_alarm{code="endless_moves"'] = 1,
+		fires = { VeenaEndlessMoves = "ticket" } },
 	{ ['veena_alarm{code="server_duplicate"'] = 1, fires = { VeenaServerIdentity = "page", VeenaAlarm = "ticket" } },
 	{ ['veena_alarm{code="rolled_back"'] = 1, fires = { VeenaCriticalAlarm = "page" } },
 	{ ['veena_members{kind="broker",status="dead"'] = 1, fires = { VeenaMemberDead = "ticket" } },

@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "control/calls/pacing.h"
 #include "control/controllers/backlog.h"
+#include "control/controllers/churn.h"
 #include "control/controllers/controllers.h"
 #include "control/view/view_scope.h"
 #include "fsm/members/members.h"
@@ -38,6 +39,8 @@ static void add_intent(struct passes *p, struct entry_builder *b, const struct p
 	                transfer && pass_held_back(p, CMD_LEADER_ELECT, true));
 	if (!node_held_back_by(&p->lane.lv.status, CMD_MOVE_CAUSE) && in->to.len > 0)
 		fsm_add_move_cause(b, in->topic, in->partition, in->to, in->cause);
+	if (p->planning == PLAN_ON_SCHEDULE) /* A preview has no operator to inform. */
+		churn_note_intent(&p->restless, &p->lane.lv.view, in);
 	log_info(event, "topic=" STR_FMT " partition=%lld from=" STR_FMT " to=" STR_FMT " reason=\"" STR_FMT "\"",
 	         STR_ARG(in->topic), (long long)in->partition, STR_ARG(from), STR_ARG(to), STR_ARG(in->reason));
 }
@@ -145,5 +148,6 @@ void rebalance_turn(struct passes *p)
 		lv->view = brokers;
 	}
 	backlog_publish(p, &queue);
+	churn_publish(&p->restless, &lv->view);
 	workers_mark_spares(p, scopes);
 }

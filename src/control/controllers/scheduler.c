@@ -61,6 +61,7 @@ void passes_fini(struct passes *p)
 	mem_free(p->sent);
 	buf_fini(&p->resume);
 	buf_fini(&p->audit.list);
+	buf_fini(&p->restless);
 	buf_fini(&p->evictions.position);
 	mem_free(p->orphans_logged);
 	buf_fini(&p->receivers);

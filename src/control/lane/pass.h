@@ -73,6 +73,7 @@ struct passes {
 	struct supervisor supervisor;
 	struct audit_round audit;
 	struct move_pace pace;
+	struct buf restless;      /* see churn.h */
 	struct fsm_lease fences;  /* those that are being timed, */
 	uint64_t fences_since_ms; /* and since when */
 	uint64_t next_expiry_ms;  /* The next end of a lease or of a broker's permitted silence. */

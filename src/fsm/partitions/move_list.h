@@ -17,6 +17,12 @@
 #define FSM_MOVE_WATCH_VALID_MS 15000
 #define FSM_MOVE_ALARM_MAX 512 /* bytes of FSM_REPORT_MOVE_ALARM */
 
+/* The partitions that the rebalance keeps changing. */
+struct fsm_churn_alarm {
+	uint64_t count;
+	char message[FSM_MOVE_ALARM_MAX];
+};
+
 enum fsm_move_kind { FSM_MOVE_OWNER, FSM_MOVE_REPLACE, FSM_MOVE_ADD, FSM_MOVE_KIND_COUNT };
 extern const char *const fsm_move_kind_names[FSM_MOVE_KIND_COUNT];
 

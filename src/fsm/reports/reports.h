@@ -26,6 +26,8 @@ enum fsm_report_kind {
 	FSM_REPORT_REFUSALS,     /* one for the cluster: the latest registrations that were refused */
 	FSM_REPORT_WARNING,      /* the warning in a member's last load report, as a C string */
 	FSM_REPORT_LEARNING,     /* whether a member learns the servers' addresses */
+	FSM_REPORT_CHURN,        /* how often the rebalance has changed a partition lately */
+	FSM_REPORT_CHURN_ALARM,  /* one for the cluster: struct fsm_churn_alarm */
 	/* Only the test kit stores these, since its clusters have neither brokers nor a past. */
 	FSM_REPORT_MEMBER_HISTORY,
 	FSM_REPORT_PARTITION_HISTORY,

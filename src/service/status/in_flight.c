@@ -12,6 +12,7 @@
 #include "service/status/status.h"
 
 #define ALARM_VALID_MS 15000 /* The supervisor renews it every second. */
+#define CHURN_VALID_MS 60000 /* Each turn of the rebalance renews it. */
 #define HOLDS_SHOWN 2
 
 static void raise_pending_minimum(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg)
@@ -59,6 +60,17 @@ static void raise_held_moves(struct svc *s, struct store_txn *txn, svc_alarm_fn 
 	buf_fini(&text);
 }
 
+static struct fsm_churn_alarm read_churn(struct svc *s)
+{
+	const struct fsm_report_key key = { .kind = FSM_REPORT_CHURN_ALARM };
+	struct fsm_churn_alarm churn;
+	const int64_t age_ms = fsm_reports_get(s->shared->reports, key, &churn, (int64_t)clock_mono_ms());
+
+	if (age_ms < 0 || age_ms >= CHURN_VALID_MS || !node_is_leader(s->shared->node))
+		return (struct fsm_churn_alarm){ 0 };
+	return churn;
+}
+
 void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg)
 {
 	const struct fsm_report_key key = { .kind = FSM_REPORT_MOVE_ALARM };
@@ -69,6 +81,10 @@ void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, voi
 		fn(arg, SVC_ALARM_MOVE_STALLED, text, 0);
 	raise_pending_minimum(s, txn, fn, arg);
 	raise_held_moves(s, txn, fn, arg);
+	const struct fsm_churn_alarm churn = read_churn(s);
+
+	if (churn.count > 0)
+		fn(arg, SVC_ALARM_ENDLESS_MOVES, churn.message, 0);
 }
 
 /* Only the leader knows whether the other voters respond. */
@@ -118,6 +134,9 @@ int svc_move_metrics(struct svc *s, struct store_txn *txn, const struct fsm_memb
 	for (size_t kind = 0; kind < FSM_MOVE_KIND_COUNT; kind++)
 		buf_printf(out, "veena_moves{kind=\"%s\"} %" PRIu64 "\n", fsm_move_kind_names[kind], by_kind[kind]);
 	put_waiting_moves(s, txn, out);
+	prom_put_head(out, "veena_partitions_moving_endlessly", "gauge",
+	              "Partitions and shards that the rebalance keeps changing, up to 1000; 0 except on the leader.");
+	buf_printf(out, "veena_partitions_moving_endlessly %" PRIu64 "\n", read_churn(s).count);
 	prom_put_head(out, "veena_member_replicas", "gauge", "Replicas that a member holds, as leader or follower.");
 	for (size_t i = 0; i < members->count && rc == 0; i++) {
 		struct fsm_member_counts counts = { 0 };

@@ -11,6 +11,7 @@ local budget = require "engine.budget"
 local changes = require "engine.changes"
 local even = require "engine.even"
 local model = require "engine.model"
+local noise = require "engine.noise"
 local objections = require "engine.objections"
 local obstacles = require "engine.obstacles"
 local pick = require "engine.pick"
@@ -24,10 +25,8 @@ local load = {}
 local ACTIVE_S = 30   -- A policy keeps no state, so a move this recent stands for "balancing has started".
 local CANDIDATES = 48 -- partitions of each member to combine for a further metric; a third of that in a large cluster
 
--- The goals that keep a margin against noise, and its size as a fraction of the tolerance.
+-- The goals that keep a margin against noise.
 local IS_LATER_BALANCE = { load = true, replicas = true, topics = true }
-local ACTIVE_MARGIN = 1 / 8
-local RESTING_MARGIN = 1 / 2
 
 local charge = budget.charge
 
@@ -170,13 +169,6 @@ local function is_balancing(plan, sum)
   return plan.slots.moving > 0 or plan.now - plan.survey.moved_at < ACTIVE_S or sum.is_unfinished == true
 end
 
----Returns true if the partition's last report of the number differs from its average.
----@type fun(sum: engine.Sum, p: engine.Partition): boolean
-local function is_noisy(sum, p)
-  local smoothed = p.record.smoothed
-  return smoothed ~= nil and smoothed[sum.metric] ~= p.record.stats[sum.metric]
-end
-
 ---@type fun(plan: engine.Plan, sum: engine.Sum, pool: engine.Pool, widening: number): engine.SumMeasure
 local function new_replica_measure(plan, sum, pool, widening)
   local measure = new_measure(plan, sum, pool)
@@ -190,16 +182,30 @@ local function new_replica_measure(plan, sum, pool, widening)
   local function least_gap()
     return tolerance * widening * (is_balancing(plan, sum) and 0.5 or 1)
   end
+  ---A rest ends only with a change between two members that clearly differ. That also rules out the close pairs that
+  ---exchanges.lua tries beside a member that cannot be helped.
+  ---@type fun(p: engine.Partition, from: engine.Member, to: engine.Member): boolean
+  local function may_be_drift(p, from, to)
+    if not noise.affects(sum, p) or is_balancing(plan, sum) then
+      return false
+    end
+    local gap = from[field] / from[scale] - to[field] / to[scale]
+    return gap <= least_gap() + noise.find_gap_margin(plan, sum, from, to, false)
+  end
   function measure.is_active() return is_balancing(plan, sum) end
   function measure.is_uneven(from, to) return from[field] / from[scale] - to[field] / to[scale] > least_gap() end
   function measure.is_barred(from, to) return plan.keeps_sites and from.singles == 0 and from.barred[to.site] end
-  function measure.pick(query) return pick_by_load(plan, measure, query, least_gap() - tolerance / 2) end
+  function measure.pick(query)
+    local p = pick_by_load(plan, measure, query, least_gap() - tolerance / 2)
+    if p and may_be_drift(p, query.from, query.to) then
+      return nil
+    end
+    return p
+  end
   function measure.threshold() return sum.is_secondary and least_gap() or tolerance end
   function measure.list(from, to) return list_movable(plan, from, to, candidates) end
   function measure.apply(from, to, exchange)
-    -- Beside a member that cannot be helped, the search also evens out members that are close together. Noise alone
-    -- would keep finding such pairs, so they do not end a rest.
-    if is_noisy(sum, exchange.p) and not (measure.is_active() or measure.is_uneven(from, to)) then
+    if may_be_drift(exchange.p, from, to) then
       return obstacles.SIZES
     end
     local move = { p = exchange.p, from = from, to = to, reason = measure.describe(from, to) }
@@ -241,23 +247,17 @@ local function even_replicas(plan, sum)
   end
 end
 
----Returns how much of its limit a later balance must leave unused if the reports vary.
----
----Without a margin, it would fill the gap up to where this goal starts again, and noise would keep both of them busy. A
----fleet at rest keeps a wider one, or one more partition would fit each time that noise shifts the averages.
+---Returns how much of its limit a later balance must leave unused if the reports vary. Otherwise it would fill the gap
+---up to where this goal starts again. A further metric must still find an exchange in an even fleet, so it allows only
+---for the drift of these two members.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member): number
 local function find_noise_margin(plan, sum, from, to)
-  local margin = RESTING_MARGIN
-  if is_balancing(plan, sum) then
-    margin = ACTIVE_MARGIN
-  end
-  -- A further metric must still find an exchange in an even fleet. So it allows only for the noise of these members'
-  -- sums, which falls with the number of their partitions.
+  local is_active = is_balancing(plan, sum)
+  local scale = math.min(from[sum.scale], to[sum.scale])
   if plan.goal.metric then
-    margin = margin / math.sqrt(math.max(1, math.min(from.singles + from.replicas, to.singles + to.replicas)))
+    return noise.find_gap_margin(plan, sum, from, to, is_active) * scale
   end
-  local mean = sums.summarize(plan, sum, plan.pool_of[to.pool]).mean
-  return margin * plan.options.tolerance * mean * math.min(from[sum.scale], to[sum.scale])
+  return noise.scale(plan, sums.summarize(plan, sum, plan.pool_of[to.pool]).mean, is_active) * scale
 end
 
 ---Members carry their share of a reported number. Without reports, the goal does nothing.
@@ -276,7 +276,7 @@ function load.load(plan, goal)
   goal.cause = "balance"
   function goal.accepts(_, p, from, to, back)
     local net = value_of(p) - (back and value_of(back) or 0)
-    if is_noisy(sum, p) and IS_LATER_BALANCE[plan.goal.balances] then
+    if p.record.smoothed and noise.affects(sum, p) and IS_LATER_BALANCE[plan.goal.balances] then
       if plan.goal ~= goal then
         plan.noisy_limit = plan.noisy_limit or noisy_limit
       end

@@ -15,6 +15,7 @@ local sums = {}
 ---@field read fun(m: engine.Member): number returns the member's sum, after reading the stored part if need be
 ---@field is_secondary? boolean it is not the sum of `metric` over the replicas, which the survey has
 ---@field is_unfinished? boolean see sums.is_unfinished
+---@field squares table<engine.Member, number> see noise.lua
 ---@field summaries table<table, engine.Summary> by pool
 
 ---@class engine.Summary
@@ -120,7 +121,7 @@ end
 function sums.new(plan, goal, list)
   local metric = assert(goal.metric)
   if list == "sums" and metric == plan.options.metric then
-    return { metric = metric, field = "load", scale = "size", summaries = {},
+    return { metric = metric, field = "load", scale = "size", summaries = {}, squares = {},
       value = function(p) return p.load end, read = function(m) return m.load end }
   end
   local field = list .. ":" .. goal.name
@@ -128,7 +129,7 @@ function sums.new(plan, goal, list)
   local has_total = {}
   ---@type engine.Sum
   local sum = {
-    metric = metric, field = field, scale = "weight", is_secondary = true, summaries = {},
+    metric = metric, field = field, scale = "weight", is_secondary = true, summaries = {}, squares = {},
     value = function(p) return p.stats[metric] or 0 end,
     read = function(m)
       if not has_total[m] then

@@ -22,6 +22,13 @@ local BROKEN_BY_PACING = { 2, 3, 4, 7, 11, 12, 15, 22, 25, 27, 28, 30, 32, 43, 4
 local NOISY_RATES = { "reports' seed 8", "reports' seed 9" }
 -- 0.6.0 leaves the leaders of a topic skewed. A run parts at the first pass that spreads them, if 0.6.0 plans nothing.
 local SPREADS_LEADERS = "reason=%S+ leads %d+ of "
+-- In these runs, a pass that plans nothing also searches in vain for a way to spread them.
+local SEARCH_GROWTH = 1.7
+local SEARCHES_IN_VAIN = {
+	["checker's seed 35"] = true, ["checker's seed 64"] = true, ["checker's seed 65"] = true,
+	["checker's seed 78"] = true, ["allowed, seed 26005"] = true, ["minimal, seed 31006"] = true,
+	["contrib/policies/leader_order, seed 11003"] = true, ["contrib/policies/leader_order, seed 11004"] = true,
+}
 
 -- Returns the decisions of one part of plans/trace.lua, each with its `instructions`, `text`, `name` and `run`.
 local function trace(program, part)
@@ -85,7 +92,11 @@ describe("the decisions of 0.6.0", function()
 			assert(traced >= SEEDS and #old >= traced / 2)
 			for i, decision in ipairs(old) do
 				assert.equal(decision.text, new[i] and new[i].text)
-				assert(new[i].instructions <= decision.instructions * GROWTH,
+				local growth = GROWTH
+				if SEARCHES_IN_VAIN[decision.run] and not decision.text:find("topic=") then
+					growth = SEARCH_GROWTH
+				end
+				assert(new[i].instructions <= decision.instructions * growth,
 					("%d instructions instead of %d: %s"):format(new[i].instructions, decision.instructions, decision.text))
 			end
 			assert.equal(#old, #new)

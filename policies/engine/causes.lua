@@ -38,8 +38,8 @@ local URGENT_WAIVERS = { "old_versions", "stalls", "soft_rules", "load_reports" 
 local EVERYTHING = { calm = true, first_reports = true, recovery = true, pins = true, followers = true,
   load_reports = true, cooldown = true, partners = true }
 
--- A move of the kind "repair" also reserves the bytes that it waits for. While its partition rejects writes, it may abort
--- a drain's move or a safer repair.
+-- A move of the kind "repair" also reserves the bytes that it waits for. While its partition rejects writes, it may
+-- abort a drain's move or a safer repair.
 ---@type table<engine.CauseName, engine.Cause>
 causes.BY_NAME = {
   -- A replica is missing, stalled, or on a member that has been dead for replace_dead_after_s.

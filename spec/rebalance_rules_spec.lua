@@ -231,6 +231,49 @@ describe("a rule of the rebalance", function()
     assert.same({}, veena.try(with(rule:format(false), { replace_dead_after_s = 60 }), c).intents)
   end)
 
+  describe("that limits the moves in flight", function()
+    local limit = with('{ name = "two", causes = ' .. ALL .. ", may_start = function(plan) return #plan.moves < 2 end }",
+      { replace_dead_after_s = 60, leaders = "off" })
+
+    local function run(min_in_sync, slots, is_drain)
+      local topic = many("t", 3, "ax", "bx")
+      topic.min_in_sync = min_in_sync
+      local c = fleet("abcdex", { topic, many("u", 6, "ec") }, max_moves(slots))
+      c = c:after{ draining = is_drain and { "c" } or nil }
+      c = dead(c:apply{ { topic = "u", partition = 0, from = "c", to = "d" },
+        { topic = "u", partition = 1, from = "c", to = "d" } }, "x")
+      local aborts = 0
+      for _ = 1, 4 do
+        local intents = veena.try(limit, c).intents
+        for _, intent in ipairs(intents) do
+          aborts = aborts + (intent.to and 0 or 1)
+        end
+        c = c:apply(intents)
+      end
+      local topics = {}
+      for _, a in ipairs(c:copying()) do
+        table.insert(topics, a.topic)
+      end
+      return aborts, table.concat(topics, " ")
+    end
+
+    it("does not make a repair wait for balancing", function()
+      assert.same({ 2, "t t" }, { run(1, 8) })
+      assert.matches("^t", (select(2, run(1, 2))))
+    end)
+
+    it("lets only a partition that rejects writes take the place of a drain", function()
+      assert.same({ 0, "u u" }, { run(1, 8, true) })
+      assert.same({ 2, "t t" }, { run(2, 8, true) })
+    end)
+  end)
+
+  it("gets a time that os.date accepts", function()
+    local policy = with '{ name = "r", may_start = function(plan) return os.date("!*t", plan.now).year > 2000 end }'
+    local c = fleet("ab", { many("t", 2, "a") }, function(description) description.now = 1700000000.25 end)
+    assert.equal("t", copies(veena.try(policy, c)))
+  end)
+
   describe("with `urgency`", function()
     it("orders a drain", function()
       local policy = with '{ name = "small", causes = { "drain" }, urgency = function(_, move) return -move.bytes end }'

@@ -272,6 +272,15 @@ describe("the order of repairs", function()
     assert.same({ 1, 2, 0 }, order)
   end)
 
+  it("lets the replacement of a stalled replica displace a balancing move", function()
+    local description = veena.json(veena.describe(fleet({ many("moving", 1, "a b d d>e"), many("stalled", 1, "b c f") },
+      { max_moves = 1 })))
+    local replica = description.assignments[2].replicas[3]
+    replica.in_sync, replica.stalled_s = false, 100
+    local intents = veena.try(rebuilds, veena.cluster(description)).intents
+    assert.equal("the repair of stalled/0 needs the slot", intents[1].reason)
+  end)
+
   it("counts what still waits", function()
     local c = fleet({ many("safe", 40, "a b x", "b c y"), many("twice", 2, "d x y"), many("lost", 3, "c d"),
       many("drained", 7, "a b f") }, { max_moves = 4 })

@@ -117,10 +117,4 @@ function causes.restores_redundancy(p, from)
   return not p.record.raised
 end
 
----Returns true if a move may abort an optional one, to get its slot. That is so while the partition lacks a replica.
----@type fun(from: engine.Member?): boolean
-function causes.may_displace(from)
-  return not (from and from.alive)
-end
-
 return causes

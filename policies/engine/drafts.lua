@@ -6,7 +6,6 @@
 -- only loaded members left to choose from, and a second move follows.
 
 local budget = require "engine.budget"
-local causes = require "engine.causes"
 local changes = require "engine.changes"
 local fleet = require "engine.fleet"
 local model = require "engine.model"
@@ -356,8 +355,10 @@ local function admit(plan, queue, draft)
   local has_slot = slots.free(plan) > 0
   -- Only the first step displaces moves. After any other, the aborted move could occupy its slot again.
   local is_first_step = plan.goal == plan.goals[1]
-  local is_critical = need.cause.kind == "repair" and plan.slots.needed[1] and model.rejects_writes(plan, need.p)
-  local may_displace = is_first_step and (is_critical or plan.slots.optional[1] and causes.may_displace(need.from))
+  local is_repair = need.cause.kind == "repair"
+  local is_critical = is_repair and plan.slots.needed[1] and model.rejects_writes(plan, need.p)
+  local outranks_optional = plan.slots.optional[1] and (is_repair or not need.from)
+  local may_displace = is_first_step and (is_critical or outranks_optional)
   if not (has_slot or may_displace) then
     if not (need.from and need.cause.is_urgent) then -- The backlog explains those by their member.
       outcome.postpone(plan, need.p, need.cause.kind, obstacles.MAX_MOVES)
@@ -369,15 +370,22 @@ local function admit(plan, queue, draft)
   local lacks_bytes = waits_for_bytes(need, obstacle)
   if not lacks_bytes and (obstacle or objections.to_move(plan, need.p, need.from, to, nil, need)) then
     return true
-  elseif plan.held and (lacks_bytes or may_displace) and require("engine.held").refuse(plan, { move }, need.cause) then
-    changes.move(plan, move, need.cause, queue.need_of) -- A move that is held reserves and displaces nothing.
-    return true
+  end
+  local is_held = plan.held and (lacks_bytes or may_displace)
+    and require("engine.held").refuse(plan, { move }, need.cause)
+  local has_displaced
+  if is_held then
+    if lacks_bytes or not (is_repair and changes.displace_for_rules(plan, move, need.cause, is_critical)) then
+      changes.move(plan, move, need.cause, queue.need_of) -- A move that is held reserves nothing.
+      return true
+    end
   elseif lacks_bytes then
     slots.reserve(plan) -- Smaller moves would otherwise keep taking the bytes that become free.
     outcome.postpone(plan, need.p, need.cause.kind, obstacles.MAX_BYTES)
     return false
+  else
+    has_displaced = may_displace and changes.displace(plan, move, is_critical)
   end
-  local has_displaced = may_displace and changes.displace(plan, move, is_critical)
   if has_slot and not has_displaced then
     changes.move(plan, move, need.cause, queue.need_of)
   else

@@ -9,7 +9,7 @@ local rule_calls = {}
 
 ---@class engine.RulePlan
 ---@field cluster table
----@field now number
+---@field now integer `os.date` refuses a fraction, which a server's clock has and a spec's does not
 ---@field params table<string, any>
 ---@field moves engine.RuleMove[] those in flight, and those that this pass has started
 ---@field transfers engine.RuleMove[] those that this pass has started
@@ -31,6 +31,7 @@ local rule_calls = {}
 ---@field set engine.RuleSet
 ---@field shown engine.RulePlan
 ---@field members table<engine.Member, table> the copies that have been made
+---@field partition_of table<engine.RuleMove, engine.Partition> for those in `shown.moves`
 
 ---A rule's answer that a move must wait.
 ---@class engine.Refusal
@@ -43,8 +44,9 @@ local MEMBER_WORK = 600
 
 ---@type fun(plan: engine.Plan, set: engine.RuleSet): engine.RuleCalls
 function rule_calls.new(plan, set)
-  local shown = { cluster = plan.cluster, now = plan.now, params = set.params, moves = {}, transfers = {} }
-  return { set = set, shown = shown, members = {} }
+  local shown = { cluster = plan.cluster, now = math.floor(plan.now), params = set.params, moves = {},
+    transfers = {} }
+  return { set = set, shown = shown, members = {}, partition_of = {} }
 end
 
 ---@type fun(map: table?): table
@@ -97,7 +99,29 @@ end
 ---Shows the rules a move that is in flight or starts.
 ---@type fun(plan: engine.Plan, move: engine.Move, cause: string, goal: string?)
 function rule_calls.add_move(plan, move, cause, goal)
-  table.insert(list_shown(plan, cause), show_move(plan, move, cause, goal))
+  local shown = show_move(plan, move, cause, goal)
+  plan.rule_calls.partition_of[shown] = move.p
+  table.insert(list_shown(plan, cause), shown)
+end
+
+---Hides the moves of these partitions from the rules. Returns the former list, for `restore_moves`.
+---@type fun(plan: engine.Plan, is_hidden: table<engine.Partition, boolean>): engine.RuleMove[]
+function rule_calls.hide_moves(plan, is_hidden)
+  local calls = assert(plan.rule_calls)
+  local before = calls.shown.moves
+  calls.shown.moves = {}
+  for _, shown in ipairs(before) do
+    if not is_hidden[calls.partition_of[shown]] then
+      table.insert(calls.shown.moves, shown)
+    end
+  end
+  budget.charge(plan.budget, 15 * #before)
+  return before
+end
+
+---@type fun(plan: engine.Plan, moves: engine.RuleMove[])
+function rule_calls.restore_moves(plan, moves)
+  plan.rule_calls.shown.moves = moves
 end
 
 ---Raises the alarm, and returns the message.

@@ -16,6 +16,7 @@
 -- The core checks max_moves and max_transfers again, and paces the moves of shards, whatever a policy plans.
 -- pacing.lua keeps that from breaking up a change.
 
+local fleet = require "engine.fleet"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
 
@@ -238,6 +239,39 @@ local function take_least_advanced(list, a, b)
     end
   end
   return least and table.remove(list, least)
+end
+
+---@type fun(a: engine.OptionalMove, b: engine.OptionalMove): boolean
+local function is_further(a, b)
+  return a.done > b.done
+end
+
+---Lists the moves that a repair may abort to satisfy a rule, those to spare first at the front. There are none if the
+---repair would then still have to wait.
+---@type fun(plan: engine.Plan, move: engine.Move, is_critical: boolean?): engine.OptionalMove[]
+function slots.list_displaceable(plan, move, is_critical)
+  local record = plan.slots
+  local list = {}
+  if record.moves < 0 or find_saturated(plan, move) then
+    return list
+  end
+  for _, kind in ipairs{ is_critical and record.needed or {}, record.optional } do
+    local sorted = table.move(kind, 1, #kind, 1, {})
+    table.sort(sorted, is_further)
+    table.move(sorted, 1, #sorted, #list + 1, list)
+  end
+  return list
+end
+
+---Stops counting a move from that list, which the caller aborts.
+---@type fun(plan: engine.Plan, displaced: engine.Move)
+function slots.give_up(plan, displaced)
+  local record = plan.slots
+  if not fleet.remove(record.optional, displaced) then
+    fleet.remove(record.needed, displaced)
+  end
+  count_copy(plan, displaced, -1)
+  record.is_reserved = true
 end
 
 ---Returns true if a queue has enough drafts that copy from one member. Further ones could only be deferred.

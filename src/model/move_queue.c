@@ -58,6 +58,7 @@ struct move_queue move_queue_merge(const struct move_queue *parts, size_t count,
 		.holds = arena_alloc(a, (holds + 1) * sizeof(*sum.holds)),
 	};
 	for (const struct move_queue *part = parts; part < parts + count; part++) {
+		sum.is_repairs_only |= part->is_repairs_only;
 		sum.backlog.repairs += part->backlog.repairs;
 		sum.backlog.repair_bytes += part->backlog.repair_bytes;
 		sum.backlog.drains += part->backlog.drains;

@@ -45,6 +45,7 @@ struct move_queue {
 	struct move_wait *waits;
 	struct move_hold *holds;
 	size_t source_count, wait_count, hold_count;
+	bool is_repairs_only; /* A policy with rules has failed, so nothing else starts. */
 };
 
 struct move_queue *move_queue_copy(const struct move_queue *queue, struct arena *a); /* NULL stays NULL */

@@ -15,7 +15,7 @@ local RULES = [[
 ---@field urgency? fun(plan: rebalance.Plan, move: rebalance.Move): number
 
 ---@class rebalance.Plan
----@field now number Unix seconds
+---@field now integer Unix seconds
 ---@field params table<string, any>
 ---@field cluster veena.Cluster the stored state, without this plan's changes
 ---@field moves rebalance.Move[] those in flight, and those that this pass has started

@@ -293,6 +293,11 @@ int plan_call_repairs(struct policy_set *ps, const struct sandbox_budget *budget
                       struct arena *a, struct plan_result *out, struct sandbox_fault *fault)
 {
 	const int rc = call_plan(policy_run_repairs, ps, budget, view, a, out, fault);
+	if (rc == 0 && out->outcome.queue) {
+		struct move_queue *queue = arena_dup(a, out->outcome.queue, sizeof(*queue));
+		queue->is_repairs_only = true;
+		out->outcome.queue = queue;
+	}
 	if (rc != 0 || out->count > 0)
 		return rc;
 	/* The engine has not looked at the balance, so its reason matters only if it concerns a repair. */

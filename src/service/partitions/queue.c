@@ -33,6 +33,8 @@ static const char *name_moves(enum move_cause cause, uint64_t count, struct aren
 	case MOVE_CAUSE_UNKNOWN: return arena_printf(arena, "%" PRIu64 " move%s", count, ending);
 	case MOVE_CAUSE_REPAIR: return arena_printf(arena, "%" PRIu64 " repair%s", count, ending);
 	case MOVE_CAUSE_DRAIN: return arena_printf(arena, "%" PRIu64 " move%s of a drain", count, ending);
+	case MOVE_CAUSE_GOAL: return arena_printf(arena, "%" PRIu64 " move%s for a goal", count, ending);
+	case MOVE_CAUSE_FULL_DISK: return arena_printf(arena, "%" PRIu64 " move%s off a full disk", count, ending);
 	default:
 		return arena_printf(arena, "%" PRIu64 " move%s for " STR_FMT, count, ending,
 		                    STR_ARG(move_cause_name(cause)));

@@ -68,6 +68,8 @@ static struct str describe_turn(const struct why *y, enum move_cause cause)
 	struct arena *arena = &y->svc->arena;
 	const char *text = arena_printf(arena, "it waits its turn%s", y->queue->slots);
 
+	if (queue->is_repairs_only && cause != MOVE_CAUSE_REPAIR)
+		return STR_LIT("the rebalance policy fails, so only repairs may start; see `veena policy`");
 	for (size_t i = 0; i < queue->hold_count; i++) {
 		if (queue->holds[i].cause == cause)
 			return str_of(arena_printf(arena, "%s, and the rule " STR_FMT " holds back other such moves",

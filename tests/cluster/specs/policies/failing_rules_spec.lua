@@ -54,6 +54,7 @@ describe("a rebalance policy with rules", function()
 		fleet:wait("the drain is explained", function()
 			return fleet.sh:ok("veena members get b1"):find("the rebalance policy fails, so only repairs may start")
 		end)
+		assert.matches("only repairs may start", fleet.node:get("/v1/why/topics/t", 200).body)
 	end)
 
 	Fleet.case("keeps the parameters of its source after it has stopped loading, and a restart", FLEET, function(fleet, c)

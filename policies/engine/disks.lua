@@ -255,6 +255,9 @@ local function relieve(plan)
       if is_full(plan, m) then
         list_needs(plan, queue, m)
       end
+      if m.is_settling and m.filled > m.capacity * plan.options.max_disk then
+        outcome.await_disk(plan, m)
+      end
     end
   end)
 end

@@ -135,7 +135,7 @@ describe("veena simulate", function()
 		assert.matches("must be 0 to 1000", veena(c, 2, "simulate", "--add", "-1"))
 		veena(c, 0, "policy", "push", "--no-check", "rebalance", window)
 		veena(c, 0, "policy", "set", "rebalance", "days=-")
-		assert.matches("outside the maintenance", veena(c, 0, "simulate"))
+		assert.matches("outside the maintenance", veena(c, 0, "simulate", "--add", "1"))
 		assert.same(before, node:get("/v1/assignments", 200).json)
 	end)
 

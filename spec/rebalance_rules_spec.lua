@@ -232,7 +232,7 @@ describe("a rule of the rebalance", function()
   end)
 
   describe("that limits the moves in flight", function()
-    local limit = with('{ name = "two", causes = ' .. ALL .. ", may_start = function(plan) return #plan.moves < 2 end }",
+    local limit = with('{ name = "two", causes = ' .. ALL .. ", may_start = function(p) return #p.moves < 2 end }",
       { replace_dead_after_s = 60, leaders = "off" })
 
     local function run(min_in_sync, slots, is_drain)

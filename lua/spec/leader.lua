@@ -34,7 +34,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field summary? string
 ---@field obstacles? table[]
 ---@field planned_by? string[]
----@field queue? spec.Queue
+---@field queue? table
 ---@field reasons? table<string, string> why the liveness policy leaves each suspect alone
 ---@field logs string[]
 ---@field awaits_handover boolean a new replica has caught up, but the one that it replaces still leads

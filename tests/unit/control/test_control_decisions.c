@@ -82,9 +82,9 @@ static const struct svc_decision_query all = { .partition = -1, .limit = DECISIO
 static void test_intents_hear_what_became_of_them(void **state)
 {
 	const struct decision_intent items[] = {
-		{ DECISION_TO, S("orders"), 0, S("b1"), { 0 }, { 0 }, S("first"), NULL, { 0 } },
-		{ DECISION_TO, S("orders"), 1, S("b9"), { 0 }, { 0 }, S("second"), "member_not_found", { 0 } },
-		{ DECISION_TO, S("orders"), 2, S("b1"), S("b2"), { 0 }, S("third"), NULL, { 0 } },
+		{ DECISION_TO, S("orders"), 0, S("b1"), { 0 }, { 0 }, S("first"), NULL, { 0 }, 0 },
+		{ DECISION_TO, S("orders"), 1, S("b9"), { 0 }, { 0 }, S("second"), "member_not_found", { 0 }, 0 },
+		{ DECISION_TO, S("orders"), 2, S("b1"), S("b2"), { 0 }, S("third"), NULL, { 0 }, 0 },
 	};
 	struct svc_decision_query q = all;
 	struct svc_last_word word;
@@ -125,8 +125,8 @@ static void test_intents_hear_what_became_of_them(void **state)
 static void test_F06_a_new_term_drops_what_was_left(void **state)
 {
 	const struct decision_intent items[] = {
-		{ DECISION_TO, S("orders"), 0, S("b1"), { 0 }, { 0 }, S(""), NULL, { 0 } },
-		{ DECISION_TO, S("orders"), 1, S("b1"), { 0 }, { 0 }, S(""), NULL, { 0 } },
+		{ DECISION_TO, S("orders"), 0, S("b1"), { 0 }, { 0 }, S(""), NULL, { 0 }, 0 },
+		{ DECISION_TO, S("orders"), 1, S("b1"), { 0 }, { 0 }, S(""), NULL, { 0 }, 0 },
 	};
 	struct scene s;
 	scene_open(&s, *state);
@@ -157,7 +157,9 @@ static void test_idle_runs_are_counted(void **state)
  * then there are ten a second. */
 static void test_views_are_a_sample(void **state)
 {
-	const struct decision_intent one = { DECISION_TO, S("orders"), 0, S("b1"), { 0 }, { 0 }, S(""), NULL, { 0 } };
+	const struct decision_intent one = {
+		DECISION_TO, S("orders"), 0, S("b1"), { 0 }, { 0 }, S(""), NULL, { 0 }, 0
+	};
 	struct scene s;
 	scene_open(&s, *state);
 	const uint64_t began_ms = clock_mono_ms();
@@ -179,7 +181,9 @@ static void test_views_are_a_sample(void **state)
 /* What was seen goes before the decision does. */
 static void test_the_newest_keep_what_they_saw(void **state)
 {
-	const struct decision_intent one = { DECISION_TO, S("orders"), 0, S("b1"), { 0 }, { 0 }, S(""), NULL, { 0 } };
+	const struct decision_intent one = {
+		DECISION_TO, S("orders"), 0, S("b1"), { 0 }, { 0 }, S(""), NULL, { 0 }, 0
+	};
 	struct scene s;
 	scene_open(&s, *state);
 	decisions_free(s.d);
@@ -199,7 +203,9 @@ static void test_the_newest_keep_what_they_saw(void **state)
 
 static void test_the_newest_are_kept(void **state)
 {
-	const struct decision_intent one = { DECISION_TO, S("orders"), 0, S("b1"), { 0 }, { 0 }, S(""), NULL, { 0 } };
+	const struct decision_intent one = {
+		DECISION_TO, S("orders"), 0, S("b1"), { 0 }, { 0 }, S(""), NULL, { 0 }, 0
+	};
 	struct svc_decision_query q = { .partition = -1, .limit = 2 };
 	struct scene s;
 	struct json_writer w = { 0 };

@@ -227,7 +227,7 @@ describe("a rule of the rebalance", function()
     local c = fleet("abcdx", { many("t", 1, "abx"), many("u", 4, "a") }, max_moves(1))
     c = dead(c:apply{ { topic = "u", partition = 0, to = "c" } }, "x")
     local rule = '{ name = "r", causes = { "repair" }, may_start = function() return %s end }'
-    assert.equal(1, #veena.try(with(rule:format(true), { replace_dead_after_s = 60 }), c).intents)
+    assert.is_true(veena.try(with(rule:format(true), { replace_dead_after_s = 60 }), c).intents[1].abort)
     assert.same({}, veena.try(with(rule:format(false), { replace_dead_after_s = 60 }), c).intents)
   end)
 
@@ -260,6 +260,18 @@ describe("a rule of the rebalance", function()
     it("does not make a repair wait for balancing", function()
       assert.same({ 2, "t t" }, { run(1, 8) })
       assert.matches("^t", (select(2, run(1, 2))))
+    end)
+
+    it("starts the repair in the pass that aborts for it, also where a member's share is used up too", function()
+      local policy = with('{ name = "two", causes = { "repair" }, may_start = function(p) return #p.moves < 2 end }',
+        { replace_dead_after_s = 60, leaders = "off" })
+      for _, slots in ipairs{ 2, 3 } do
+        local c = fleet("abcdx", { many("t", 1, "ax"), many("u", 2, "ab") }, max_moves(slots))
+        c = dead(c:apply{ { topic = "u", partition = 0, from = "b", to = "c" },
+          { topic = "u", partition = 1, from = "b", to = "d" } }, "x")
+        local r = veena.try(policy, c)
+        assert.same({ {}, "t" }, { r.refused, copies(r) })
+      end
     end)
 
     it("lets only a partition that rejects writes take the place of a drain", function()

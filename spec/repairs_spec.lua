@@ -281,6 +281,19 @@ describe("the order of repairs", function()
     assert.equal("the repair of stalled/0 needs the slot", intents[1].reason)
   end)
 
+  it("spares a broker of weight 0 during an outage", function()
+    local description = veena.json(veena.describe(fleet({ many("t", 12, "a x y 5", "b x y 5") })))
+    description.settings.weight_tag = "w"
+    for _, m in ipairs(description.members) do
+      m.tags.w = m.id == "f" and "0" or "1"
+    end
+    local intents = veena.try(rebuilds, veena.cluster(description)).intents
+    assert(#intents >= 7)
+    for _, intent in ipairs(intents) do
+      assert.not_equal("f", intent.to)
+    end
+  end)
+
   it("counts what still waits", function()
     local c = fleet({ many("safe", 40, "a b x", "b c y"), many("twice", 2, "d x y"), many("lost", 3, "c d"),
       many("drained", 7, "a b f") }, { max_moves = 4 })

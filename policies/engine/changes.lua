@@ -172,56 +172,19 @@ function changes.exchange_leaders(plan, p, back, reason)
   })
 end
 
----@type fun(plan: engine.Plan, displaced: engine.Move, repair: engine.Move)
-local function abort_for(plan, displaced, repair)
-  local intent = { reason = ("the repair of %s/%d needs the slot"):format(repair.p.topic, repair.p.partition) }
-  if displaced.p.record.replicas then
-    intent.from = displaced.to.id
+---Aborts a move in flight.
+---@type fun(plan: engine.Plan, move: engine.Move, reason: string)
+function changes.abort(plan, move, reason)
+  local intent = { reason = reason }
+  if move.p.record.replicas then
+    intent.from = move.to.id
   else
     intent.abort = true
   end
-  changes.emit(plan, displaced.p, intent)
+  changes.emit(plan, move.p, intent)
   if plan.held then
-    require("engine.rule_calls").hide_moves(plan, { [displaced.p] = true })
+    require("engine.rule_calls").hide_moves(plan, { move })
   end
-end
-
----The rules must not give away the place that a repair takes in the next pass.
----@type fun(plan: engine.Plan, move: engine.Move)
-local function keep_place(plan, move)
-  if plan.held then
-    require("engine.rule_calls").add_move(plan, move, "repair")
-  end
-end
-
----Aborts a move in flight, if only that lets `move` start in the next pass. Returns true if it has done so.
----@type fun(plan: engine.Plan, move: engine.Move, is_critical: boolean?): boolean
-function changes.displace(plan, move, is_critical)
-  local displaced = slots.displace(plan, move, is_critical)
-  if not displaced then
-    return false
-  end
-  abort_for(plan, displaced, move)
-  keep_place(plan, move)
-  return true
-end
-
----Aborts the moves in flight for whose sake a rule holds back a repair. Returns true if it has done so.
----@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, is_critical: boolean?): boolean
-function changes.displace_for_rules(plan, move, cause, is_critical)
-  local others = slots.list_displaceable(plan, move, is_critical)
-  local in_way = require("engine.held").list_in_way(plan, move, cause, others)
-  if not in_way then
-    return false
-  end
-  for _, displaced in ipairs(in_way) do
-    slots.give_up(plan, displaced)
-    abort_for(plan, displaced, move)
-  end
-  if slots.free(plan) <= 0 then
-    keep_place(plan, move)
-  end
-  return true
 end
 
 return changes

@@ -206,9 +206,9 @@ local function find_last_resort(plan, queue, need, obstacle)
 end
 
 ---Copies into one broker share its bandwidth. While a partition rejects writes, speed matters more than a second
----move later on, so this keeps only the responsive targets that receive the fewest copies, in flight or drafted.
----@type fun(plan: engine.Plan, queue: engine.Queue, targets: engine.Member[]): engine.Member[]
-local function keep_least_busy(plan, queue, targets)
+---move later on, so this keeps only the good targets that receive the fewest copies, in flight or drafted.
+---@type fun(plan: engine.Plan, queue: engine.Queue, p: engine.Partition, targets: engine.Member[]): engine.Member[]
+local function keep_least_busy(plan, queue, p, targets)
   local drafted = {}
   for _, draft in ipairs(queue.drafts) do
     drafted[draft.first] = (drafted[draft.first] or 0) + 1
@@ -218,10 +218,11 @@ local function keep_least_busy(plan, queue, targets)
   local fewest = math.huge
   for _, m in ipairs(targets) do
     local copies = (plan.slots.incoming[m] or 0) + (drafted[m] or 0)
-    if m.responsive and copies < fewest then
+    local is_good = m.responsive and not (m.has_zero_weight or model.is_beside_relative(plan, p, m))
+    if is_good and copies < fewest then
       kept = { m }
       fewest = copies
-    elseif m.responsive and copies == fewest then
+    elseif is_good and copies == fewest then
       table.insert(kept, m)
     end
   end
@@ -244,7 +245,7 @@ local function find_target(plan, queue, need)
     targets, obstacle = list_targets(plan, members, need)
   end
   if targets[2] and need.cause.kind == "repair" and need.p.bytes > 0 and is_outage(plan, need.p) then
-    targets = keep_least_busy(plan, queue, targets)
+    targets = keep_least_busy(plan, queue, need.p, targets)
   end
   if targets[1] then
     local draft = choose_target(plan, need, targets)
@@ -370,23 +371,16 @@ local function admit(plan, queue, draft)
   local lacks_bytes = waits_for_bytes(need, obstacle)
   if not lacks_bytes and (obstacle or objections.to_move(plan, need.p, need.from, to, nil, need)) then
     return true
-  end
-  local is_held = plan.held and (lacks_bytes or may_displace)
-    and require("engine.held").refuse(plan, { move }, need.cause)
-  local has_displaced
-  if is_held then
-    if lacks_bytes or not (is_repair and changes.displace_for_rules(plan, move, need.cause, is_critical)) then
-      changes.move(plan, move, need.cause, queue.need_of) -- A move that is held reserves nothing.
-      return true
-    end
-  elseif lacks_bytes then
+  elseif lacks_bytes and not (plan.held and require("engine.held").refuse(plan, { move }, need.cause)) then
     slots.reserve(plan) -- Smaller moves would otherwise keep taking the bytes that become free.
     outcome.postpone(plan, need.p, need.cause.kind, obstacles.MAX_BYTES)
     return false
-  else
-    has_displaced = may_displace and changes.displace(plan, move, is_critical)
   end
-  if has_slot and not has_displaced then
+  local must_wait = may_displace and not lacks_bytes
+    and require("engine.displacement").make_way(plan, move, need.cause, is_critical)
+  local can_be_admitted = slots.free(plan) > 0
+    or plan.held and require("engine.held").refuse(plan, { move }, need.cause) -- A move that is held needs no slot.
+  if can_be_admitted and not must_wait then
     changes.move(plan, move, need.cause, queue.need_of)
   else
     outcome.postpone(plan, need.p, need.cause.kind, obstacles.MAX_MOVES)

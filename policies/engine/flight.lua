@@ -59,7 +59,8 @@ local function continue(plan, move, replica)
       plan.flight.has_outage = true
     end
   end
-  local done = replica and replica.leo or p.record.progress and p.record.progress.copied_bytes or 0
+  local done = replica and replica.leo or p.record.progress and p.record.progress.copied_bytes
+    or replica and replica.copied or 0
   slots.continue(plan, move, list, done)
   if plan.held then
     require("engine.rule_calls").add_move(plan, move, replica and replica.cause or p.record.move_cause or "unknown")

@@ -82,34 +82,13 @@ function held.refuse_transfers(plan, transfers)
   return find_dependency(plan, transfers) or rule_calls.refuse(plan, transfers, "transfer", plan.goal.name)
 end
 
----@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, is_hidden: table): boolean
-local function permits_without(plan, move, cause, is_hidden)
-  local moves = rule_calls.hide_moves(plan, is_hidden)
+---Returns true if the rules would permit the move once the `aborted` ones have ended.
+---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, aborted: engine.Move[]): boolean
+function held.permits_without(plan, move, cause, aborted)
+  local moves = rule_calls.hide_moves(plan, aborted)
   local refusal = held.refuse(plan, { move }, cause)
   rule_calls.restore_moves(plan, moves)
   return refusal == nil
-end
-
----A rule that limits the moves in flight must not make a repair wait for balancing. Returns the fewest of `others`
----without which the rules permit the repair, or nil. The first of them are spared first.
----@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, others: engine.Move[]): engine.Move[]?
-function held.list_in_way(plan, move, cause, others)
-  local is_hidden = {}
-  for _, other in ipairs(others) do
-    is_hidden[other.p] = true
-  end
-  if not others[1] or not permits_without(plan, move, cause, is_hidden) then
-    return nil
-  end
-  local in_way = {}
-  for _, other in ipairs(others) do
-    is_hidden[other.p] = false
-    if not permits_without(plan, move, cause, is_hidden) then
-      is_hidden[other.p] = true
-      table.insert(in_way, other)
-    end
-  end
-  return in_way
 end
 
 -- ---- holding ----

@@ -104,9 +104,13 @@ function rule_calls.add_move(plan, move, cause, goal)
   table.insert(list_shown(plan, cause), shown)
 end
 
----Hides the moves of these partitions from the rules. Returns the former list, for `restore_moves`.
----@type fun(plan: engine.Plan, is_hidden: table<engine.Partition, boolean>): engine.RuleMove[]
-function rule_calls.hide_moves(plan, is_hidden)
+---Hides these moves in flight from the rules. Returns the former list, for `restore_moves`.
+---@type fun(plan: engine.Plan, hidden: engine.Move[]): engine.RuleMove[]
+function rule_calls.hide_moves(plan, hidden)
+  local is_hidden = {}
+  for _, move in ipairs(hidden) do
+    is_hidden[move.p] = true
+  end
   local calls = assert(plan.rule_calls)
   local before = calls.shown.moves
   calls.shown.moves = {}

@@ -11,7 +11,7 @@
 -- the target, because any other target would be a worse choice, and cost a second move later.
 --
 -- Any further limit is a rule of the policy; see held.lua.
--- A repair displaces other moves only for max_moves and the member share; see `displace`.
+-- A repair displaces other moves for max_moves, the member share and the rules; see displacement.lua.
 --
 -- The core checks max_moves and max_transfers again, and paces the moves of shards, whatever a policy plans.
 -- pacing.lua keeps that from breaking up a change.
@@ -224,87 +224,48 @@ function slots.close(plan)
   plan.slots.moves = math.min(plan.slots.moves, 0)
 end
 
----@type fun(move: engine.Move, m: engine.Member?): boolean
-local function involves(move, m)
-  return not m or move.to == m or move.p.leader == m
-end
-
----Takes the move that has copied the least out of the list. It must be to or from each of the members that are given.
----@type fun(list: engine.OptionalMove[], a: engine.Member?, b: engine.Member?): engine.OptionalMove?
-local function take_least_advanced(list, a, b)
-  local least
-  for i, other in ipairs(list) do
-    if involves(other, a) and involves(other, b) and (not least or other.done < list[least].done) then
-      least = i
-    end
-  end
-  return least and table.remove(list, least)
-end
-
----@type fun(a: engine.OptionalMove, b: engine.OptionalMove): boolean
-local function is_further(a, b)
-  return a.done > b.done
-end
-
----Lists the moves that a repair may abort to satisfy a rule, those to spare first at the front. There are none if the
----repair would then still have to wait.
----@type fun(plan: engine.Plan, move: engine.Move, is_critical: boolean?): engine.OptionalMove[]
-function slots.list_displaceable(plan, move, is_critical)
-  local record = plan.slots
-  local list = {}
-  if record.moves < 0 or find_saturated(plan, move) then
-    return list
-  end
-  for _, kind in ipairs{ is_critical and record.needed or {}, record.optional } do
-    local sorted = table.move(kind, 1, #kind, 1, {})
-    table.sort(sorted, is_further)
-    table.move(sorted, 1, #sorted, #list + 1, list)
-  end
-  return list
-end
-
----Stops counting a move from that list, which the caller aborts.
----@type fun(plan: engine.Plan, displaced: engine.Move)
-function slots.give_up(plan, displaced)
-  local record = plan.slots
-  if not fleet.remove(record.optional, displaced) then
-    fleet.remove(record.needed, displaced)
-  end
-  count_copy(plan, displaced, -1)
-  record.is_reserved = true
-end
-
 ---Returns true if a queue has enough drafts that copy from one member. Further ones could only be deferred.
 ---@type fun(plan: engine.Plan, drafts: integer): boolean
 function slots.exceeds_share(plan, drafts)
   return drafts > plan.slots.member_share
 end
 
----If the move cannot start, this gives it the place of another one, from the next pass on. Returns that move, which
----the caller must abort, or nil. With `is_critical`, that may also be the move of a drain or of a safer repair.
----@type fun(plan: engine.Plan, move: engine.Move, is_critical: boolean?): engine.OptionalMove?
-function slots.displace(plan, move, is_critical)
+-- ---- giving up slots ----
+
+---Returns true if the move could start once the `aborted` ones have ended.
+---@type fun(plan: engine.Plan, move: engine.Move, aborted: engine.Move[]): boolean
+function slots.would_fit(plan, move, aborted)
+  for _, other in ipairs(aborted) do
+    count_copy(plan, other, -1)
+  end
+  local fits = plan.slots.moves + #aborted > 0 and not find_saturated(plan, move)
+  for _, other in ipairs(aborted) do
+    count_copy(plan, other, 1)
+  end
+  return fits
+end
+
+---Stops counting the `aborted` moves, and makes sure that one slot is free. The others become free in the next pass.
+---@type fun(plan: engine.Plan, aborted: engine.Move[])
+function slots.give_up(plan, aborted)
   local record = plan.slots
-  local saturated = find_saturated(plan, move)
-  local can_start = record.moves > 0 and not saturated
-  local would_free_slot = record.moves + #record.optional > 0 or is_critical
-  if can_start or not would_free_slot then
-    return nil
+  for _, other in ipairs(aborted) do
+    if not fleet.remove(record.optional, other) then
+      fleet.remove(record.needed, other)
+    end
+    count_copy(plan, other, -1)
   end
-  local displaced = take_least_advanced(record.optional, saturated)
-  if not displaced and is_critical and record.moves >= 0 then
-    -- A needed move starts again as soon as it can, so its abort alone must let this one start.
-    local source = move.p.leader
-    local is_source_saturated = (record.copies[source] or 0) >= record.member_share
-    displaced = take_least_advanced(record.needed, saturated, is_source_saturated and source or nil)
-  end
-  if not displaced then
-    return nil
-  end
-  count_copy(plan, displaced, -1)
-  count_copy(plan, move, 1)
+  record.moves = math.max(record.moves, 1)
   record.is_reserved = true
-  return displaced
+end
+
+---Keeps a slot and its members' shares for a move that starts in the next pass.
+---@type fun(plan: engine.Plan, move: engine.Move, had_slot: boolean)
+function slots.earmark(plan, move, had_slot)
+  count_copy(plan, move, 1)
+  if not had_slot then
+    plan.slots.moves = 0
+  end
 end
 
 return slots

@@ -222,8 +222,13 @@ static int plan_validate(const struct cluster_view *v, struct arena *a, struct p
 	int64_t budget = v->settings[FSM_SETTING_MAX_MOVES] - (int64_t)(moves + copying);
 	/* A transfer copies nothing, so it needs no move slot. But max_moves 0 stops the whole rebalance. */
 	int64_t transfers = v->settings[FSM_SETTING_MAX_MOVES] > 0 ? v->settings[FSM_SETTING_MAX_TRANSFERS] : 0;
+	int64_t cancelled = 0; /* Only a repair may take the slot of a copy that the same plan cancels. */
 	for (size_t i = 0; i < plan->count; i++) {
 		struct plan_intent *in = &plan->items[i];
+		if (in->cause == MOVE_CAUSE_REPAIR) {
+			budget += cancelled;
+			cancelled = 0;
+		}
 		rc = plan_load_intent(v, a, in);
 		if (rc)
 			return rc;
@@ -239,6 +244,7 @@ static int plan_validate(const struct cluster_view *v, struct arena *a, struct p
 			rc = judge_copies(v, a, in, in->leader.len ? &transfers : &budget);
 			if (rc)
 				return rc;
+			cancelled += in->cancels && !in->refused;
 		} else if (in->abort) {
 			in->refused = in->target.len ? NULL : "no_move";
 			budget += in->refused == NULL;

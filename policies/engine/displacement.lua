@@ -1,0 +1,90 @@
+--!veena 2
+-- Aborts the moves in flight that keep a repair from starting, because they have the slots, a member's share of them,
+-- or what a rule of the policy permits.
+
+local budget = require "engine.budget"
+local changes = require "engine.changes"
+local slots = require "engine.slots"
+
+local displacement = {}
+
+---@type fun(a: engine.OptionalMove, b: engine.OptionalMove): boolean
+local function is_less_advanced(a, b)
+  return a.done < b.done
+end
+
+---Lists the moves that may be aborted, in the order in which they should be.
+---@type fun(plan: engine.Plan, is_critical: boolean?): engine.OptionalMove[]
+local function list_candidates(plan, is_critical)
+  local list = {}
+  for _, kind in ipairs{ plan.slots.optional, is_critical and plan.slots.needed or nil } do
+    local sorted = table.move(kind, 1, #kind, 1, {})
+    table.sort(sorted, is_less_advanced)
+    table.move(sorted, 1, #sorted, #list + 1, list)
+  end
+  budget.charge(plan.budget, 60 * #list)
+  return list
+end
+
+---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, aborted: engine.Move[]): boolean
+local function can_start(plan, move, cause, aborted)
+  budget.charge(plan.budget, 70 * #aborted)
+  if not slots.would_fit(plan, move, aborted) then
+    return false
+  end
+  return not plan.held or require("engine.held").permits_without(plan, move, cause, aborted)
+end
+
+---Returns the moves to abort, or nil if none need be or none would help. Usually a single one is enough. Otherwise
+---this takes all, and spares one after another, the last choice first.
+---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, is_critical: boolean?): engine.Move[]?
+local function choose(plan, move, cause, is_critical)
+  if can_start(plan, move, cause, {}) then
+    return nil
+  end
+  local list = list_candidates(plan, is_critical)
+  if not can_start(plan, move, cause, list) then
+    return nil
+  end
+  for _, other in ipairs(list) do
+    if plan.budget.work <= 0 then
+      return nil
+    elseif can_start(plan, move, cause, { other }) then
+      return { other }
+    end
+  end
+  for i = #list, 1, -1 do
+    local spared = table.remove(list, i)
+    if plan.budget.work <= 0 then
+      return nil
+    elseif not can_start(plan, move, cause, list) then
+      table.insert(list, i, spared)
+    end
+  end
+  return list
+end
+
+---Aborts what is in the move's way. With `is_critical`, that may also be the move of a drain or of a safer repair.
+---Returns true if the move must now wait for the next pass.
+---
+---Under rules it starts at once instead. The next pass might choose another target, which a rule refuses, and the
+---aborted move would then start again.
+---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, is_critical: boolean?): boolean
+function displacement.make_way(plan, move, cause, is_critical)
+  local aborted = plan.budget.work > 0 and choose(plan, move, cause, is_critical)
+  if not aborted then
+    return false
+  end
+  local had_slot = slots.free(plan) > 0
+  slots.give_up(plan, aborted)
+  for _, other in ipairs(aborted) do
+    changes.abort(plan, other, ("the repair of %s/%d needs the slot"):format(move.p.topic, move.p.partition))
+  end
+  if plan.held and cause.kind == "repair" then
+    return false
+  end
+  slots.earmark(plan, move, had_slot)
+  return true
+end
+
+return displacement

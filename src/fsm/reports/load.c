@@ -16,6 +16,8 @@
 
 /* Two minutes of warm-up, and the report that covers their end. */
 #define WARM_UP_MS 150000
+/* The most warm-ups in a row. A program that keeps restarting because it is overloaded must be seen as hot. */
+#define WARM_UPS_MAX 2
 
 /* Any other value of `reporter` is a hash of a member's id. */
 enum { REPORTER_UNKNOWN, REPORTER_RESTARTED, REPORTER_FIRST_HASH };
@@ -58,13 +60,15 @@ static void smooth(struct fsm_stat *s, const struct fsm_stat *last)
 
 /* A program that has just started fills its caches and works off a backlog. If that load counted, each move would make
  * its target look overloaded, and cause the next move. */
-static uint32_t find_warm_up_left(const struct fsm_stats *s, const struct fsm_stats *last)
+static void continue_warm_up(struct fsm_stats *s, const struct fsm_stats *last)
 {
-	if (last->reporter != REPORTER_UNKNOWN && last->reporter != s->reporter)
-		return WARM_UP_MS;
-	if (last->age_ms >= last->warm_up_ms)
-		return 0;
-	return last->warm_up_ms - (uint32_t)last->age_ms;
+	const bool has_started = last->reporter != REPORTER_UNKNOWN && last->reporter != s->reporter;
+	s->warm_up_ms = last->age_ms < last->warm_up_ms ? last->warm_up_ms - (uint32_t)last->age_ms : 0;
+	s->warm_ups = has_started || last->warm_up_ms > 0 ? last->warm_ups : 0;
+	if (has_started && s->warm_ups < WARM_UPS_MAX) {
+		s->warm_up_ms = WARM_UP_MS;
+		s->warm_ups++;
+	}
 }
 
 static void keep_mean(struct fsm_stat *s, const struct fsm_stat *last)
@@ -198,7 +202,7 @@ enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_k
 {
 	struct fsm_stats last;
 	if (fsm_stats_get(r, key, &last, now_ms))
-		s->warm_up_ms = find_warm_up_left(s, &last);
+		continue_warm_up(s, &last);
 	else
 		last.count = 0;
 	for (struct fsm_stat *stat = s->items; stat < s->items + s->count; stat++) {

@@ -95,7 +95,8 @@ void fsm_write_move_progress(struct json_writer *w, const struct fsm_move_progre
 
 struct fsm_stats {
 	int64_t age_ms;
-	uint16_t count;
+	uint8_t count;
+	uint8_t warm_ups;    /* those that have begun since a report last counted */
 	uint16_t reporter;   /* of a partition's numbers; see fsm_load_set_reporter */
 	uint32_t warm_up_ms; /* how much of the partition's warm-up was left at this report */
 	struct fsm_stat {

@@ -85,6 +85,18 @@ static void a_restart_on_the_same_owner_begins_a_warm_up(void **state)
 	assert_true(report(partition, "rate", 0) < 100);
 }
 
+static void a_hot_program_that_keeps_restarting_is_seen(void **state)
+{
+	(void)state;
+	double mean = report(partition, "rate", 100);
+	for (int i = 0; i < 10; i++) {
+		if (i % 2 == 0)
+			fsm_load_note_restart(reports, partition);
+		mean = report(partition, "rate", 900);
+	}
+	assert_true(mean > 300);
+}
+
 static void a_warm_up_does_not_hide_a_size(void **state)
 {
 	(void)state;
@@ -201,6 +213,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(earlier_growth_does_not_pass_for_a_copy, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_warm_up_does_not_count_but_a_lasting_load_does, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_restart_on_the_same_owner_begins_a_warm_up, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_hot_program_that_keeps_restarting_is_seen, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_warm_up_does_not_hide_a_size, setup, teardown),
 		cmocka_unit_test_setup_teardown(bursts_are_averaged, setup, teardown),
 		cmocka_unit_test_setup_teardown(sizes_are_not_smoothed_and_expired_rates_are_forgotten, setup,

@@ -7,6 +7,7 @@
 #include "codec/utf8.h"
 #include "control/view/view_load.h"
 #include "fsm/partitions/move_list.h"
+#include "fsm/workers/workers.h"
 
 #define CHANGES_MAX 7.5    /* The eighth change in quick succession is reported. */
 #define LEAK_MS 7200000.0  /* One change is forgotten in this time. */
@@ -47,6 +48,9 @@ static bool is_explained(const struct cluster_view *v, const struct plan_intent 
 	    fsm_members_find(v->members, in->replicated && !is_transfer ? in->from : in->owner);
 	if (from && (!fsm_member_is_serving(from) || from->draining || from->cordoned || fsm_in_maintenance(from)))
 		return true;
+	struct fsm_shard_fault fault;
+	if (v->scope && fsm_get_shard_fault(v->txn, in->topic, (uint32_t)in->partition, v->steady_ms, &fault))
+		return true; /* While shards fail, the counts keep changing, and the balance follows them. */
 	return has_arrived_since(v, is_transfer ? in->leader : in->to, b);
 }
 
@@ -103,7 +107,7 @@ static void describe(const struct restless *items, size_t count, struct fsm_chur
 		if (items[i].goal[0])
 			buf_printf(&text, " (goal %s)", items[i].goal);
 	}
-	buf_printf(&text, "%s; see `veena decisions --kind rebalance`", count > NAMES_SHOWN ? ", ..." : "");
+	buf_printf(&text, "%s; see `veena why TOPIC`", count > NAMES_SHOWN ? ", ..." : "");
 	out->count = count;
 	(void)utf8_copy_clean(out->message, sizeof(out->message), str_of(buf_cstr(&text)));
 	buf_fini(&text);

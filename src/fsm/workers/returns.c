@@ -18,11 +18,15 @@
 #define RECOVERED_MS 15000 /* A shard that has failed returns once it has run for this long. */
 #define STABLE_MS 60000    /* A failure after a run of this length has nothing to do with the earlier ones. */
 
+#define SAME_TIME_MS 30000 /* Failures of several shards within this time may have one cause. */
+#define NEIGHBOURS 64      /* shards of the topic to look at for such failures */
+#define WITNESSES 2        /* One shard with bad data fails wherever it is, and so shows nothing. */
+
 /* Why the shard has left. These values are stored, and all but the first need format 7. */
 enum departure {
 	DEPARTURE_FORCED,         /* The worker stopped, expired, was drained or went into maintenance. */
 	DEPARTURE_FAILED,         /* The shard failed there. That machine may be broken, so it does not return. */
-	DEPARTURE_SHARED_FAILURE, /* It then failed on another worker too, so the first one was not the cause. */
+	DEPARTURE_SHARED_FAILURE, /* It or its like failed on other workers too, so this one was not the cause. */
 	DEPARTURE_SENT_BACK,      /* It has been moved back after that. If it fails there again, it stays away. */
 };
 
@@ -165,6 +169,30 @@ int returns_on_state(struct apply *a, struct str topic, uint32_t partition, stru
 	return put_former(a, topic, partition, &former);
 }
 
+static bool fails_elsewhere(struct apply *a, struct str topic, uint32_t partition, struct str name)
+{
+	const struct str owner = fsm_shard_owner(a->txn, topic, partition).owner;
+	struct fsm_shard_fault fault;
+	if (owner.len > 0 && fsm_get_run(a->txn, topic, partition).state == SHARD_FAILED &&
+	    !str_eq(fsm_worker_name_of(owner), name))
+		return true;
+	return fsm_get_shard_fault(a->txn, topic, partition, steady_time_of(a), &fault) &&
+	       steady_time_of(a) < fault.steady_ms + SAME_TIME_MS && !str_eq(fsm_worker_name_of(fault.worker), name);
+}
+
+/* A short outage can end before the shard has tried another worker. Other shards then show that it was shared. */
+static enum departure classify_failure(struct apply *a, const struct place *p)
+{
+	struct fsm_topic t;
+	unsigned witnesses = 0;
+	if (fsm_get_topic(a->txn, p->topic, &t) != 0)
+		return DEPARTURE_FAILED;
+	for (uint32_t i = 1; i < t.partition_count && i <= NEIGHBOURS && witnesses < WITNESSES; i++)
+		witnesses +=
+		    fails_elsewhere(a, p->topic, (p->partition + i) % t.partition_count, fsm_worker_name_of(p->owner));
+	return witnesses == WITNESSES ? DEPARTURE_SHARED_FAILURE : DEPARTURE_FAILED;
+}
+
 static int on_failed_release(struct apply *a, const struct place *p)
 {
 	struct former_owner former;
@@ -172,17 +200,17 @@ static int on_failed_release(struct apply *a, const struct place *p)
 	if (rc)
 		return rc;
 	if (!get_former(a->txn, p->topic, p->partition, steady_time_of(a), &former))
-		return remember_owner(a, p, DEPARTURE_FAILED);
-	if (!has_identity(a->txn, p->owner, former.name, former.user))
+		return remember_owner(a, p, classify_failure(a, p));
+	if (!has_identity(a->txn, p->owner, former.name, former.user) || former.departure == DEPARTURE_SHARED_FAILURE)
 		return 0;
 	if (former.departure == DEPARTURE_SENT_BACK)
 		return forget_former(a, p->topic, p->partition);
-	return former.departure == DEPARTURE_FORCED ? remember_owner(a, p, DEPARTURE_FAILED) : 0;
+	return remember_owner(a, p, classify_failure(a, p));
 }
 
 /* A shard keeps its former owner while it is a guest elsewhere, because in a rolling reboot its host stops next. It
  * forgets that owner when a policy or an operator moves it away from there, and it must not move back. A move in the
- * midst of an outage does not count, since the balance then only follows the shards that fail. */
+ * midst of an outage changes nothing, since the balance then only follows the shards that fail. */
 int returns_on_release(struct apply *a, const struct place *p, enum release_cause cause)
 {
 	struct former_owner former;
@@ -191,25 +219,28 @@ int returns_on_release(struct apply *a, const struct place *p, enum release_caus
 		return 0;
 	if (cause == RELEASE_FAILED && format_of(a) >= FSM_FORMAT_7)
 		return on_failed_release(a, p);
-	const bool has_former = get_former(a->txn, p->topic, p->partition, steady_time_of(a), &former) &&
-	                        former.departure != DEPARTURE_FAILED;
-	const bool is_after_outage = has_former && former.departure == DEPARTURE_SHARED_FAILURE;
-	if (has_former && !has_identity(a->txn, p->owner, former.name, former.user)) {
-		if (!is_after_outage || !has_identity(a->txn, p->target, former.name, former.user))
-			return 0;
+	const uint64_t now_ms = steady_time_of(a);
+	const bool has_former = get_former(a->txn, p->topic, p->partition, now_ms, &former);
+	const bool is_guest = has_former && !has_identity(a->txn, p->owner, former.name, former.user);
+	const bool is_in_outage = has_former && former.departure != DEPARTURE_FORCED &&
+	                          !has_run_for(a->txn, p->topic, p->partition, &former, now_ms, RECOVERED_MS);
+	if (is_guest && former.departure == DEPARTURE_SHARED_FAILURE && !is_in_outage &&
+	    has_identity(a->txn, p->target, former.name, former.user)) {
 		former.departure = DEPARTURE_SENT_BACK;
 		return put_former(a, p->topic, p->partition, &former);
 	}
+	if (is_guest && (former.departure != DEPARTURE_FAILED || is_in_outage))
+		return 0;
 	const int rc = is_being_emptied(a, p->owner, &is_emptied);
 	if (rc)
 		return rc;
 	if (cause == RELEASE_WORKER_GONE || (cause == RELEASE_REPORTED && is_emptied))
 		return remember_owner(a, p, DEPARTURE_FORCED);
-	if (is_after_outage && !has_run_for(a->txn, p->topic, p->partition, &former, steady_time_of(a), RECOVERED_MS))
+	if (is_in_outage && former.departure != DEPARTURE_SENT_BACK)
 		return 0;
-	if (format_of(a) >= FSM_FORMAT_7 && !(has_former && former.departure == DEPARTURE_SENT_BACK) &&
+	if (format_of(a) >= FSM_FORMAT_7 && !is_in_outage &&
 	    fsm_get_run(a->txn, p->topic, p->partition).state == SHARD_FAILED)
-		return remember_owner(a, p, DEPARTURE_FAILED);
+		return remember_owner(a, p, classify_failure(a, p));
 	return forget_former(a, p->topic, p->partition);
 }
 

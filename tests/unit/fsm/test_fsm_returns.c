@@ -65,7 +65,7 @@ static struct rig *begin(void **state)
 	const struct str topic = S("jobs");
 	r->time_ms = 1800000000000ull;
 	rig_migrate(r);
-	assert_int_equal(do_create(r, "jobs", ID, 1), 0);
+	assert_int_equal(do_create(r, "jobs", ID, 3), 0);
 	assert_int_equal(rig_do(r, CMD_TOPIC_STATELESS, &(struct cmd_topic_stateless){ topic, S(ID) }), 0);
 	for (size_t i = 0; i < 3; i++) {
 		const struct cmd_worker_register c = { str_of(ids[i]), .session = S(SESSION), .topics = { &topic, 1 },
@@ -167,6 +167,46 @@ static void test_a_move_of_a_failing_shard_is_like_its_failure(void **state)
 	assert_true(former_is(r, "w1"));
 }
 
+static void test_a_move_in_the_midst_of_an_outage_keeps_the_first_worker(void **state)
+{
+	struct rig *r = begin(state);
+	fail_over(r, "w1", "w2");
+	move(r, "w2", "w3");
+	report_state(r, "w3", "failed");
+	move(r, "w3", "w1");
+	fail_over(r, "w1", "w2");
+	run_for(r, "w2", 15);
+	assert_true(former_is(r, "w1"));
+}
+
+static void fail_other_shard(struct rig *r, uint32_t partition, const char *id)
+{
+	assert_int_equal(do_place(r, "jobs", ID, partition, id), 0);
+	const struct fsm_replicas set = set_of(r, "jobs", partition);
+	const struct shard_status s = { S("jobs"), partition, .token = fsm_log_epoch(&set), .state = S("failed") };
+	send_status(r, id, (struct record_list){ &s, 1 });
+}
+
+static void test_two_shards_that_fail_elsewhere_show_a_shared_outage(void **state)
+{
+	struct rig *r = begin(state);
+	fail_other_shard(r, 1, "w2");
+	fail_other_shard(r, 2, "w3");
+	fail_over(r, "w1", "w2");
+	run_for(r, "w2", 15);
+	assert_true(former_is(r, "w1"));
+}
+
+static void test_one_shard_that_fails_elsewhere_shows_nothing(void **state)
+{
+	struct rig *r = begin(state);
+	fail_other_shard(r, 1, "w1");
+	fail_other_shard(r, 2, "w3");
+	fail_over(r, "w1", "w2");
+	run_for(r, "w2", 15);
+	assert_true(former_is(r, ""));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -177,6 +217,9 @@ int main(void)
 		CASE(test_a_second_outage_is_like_the_first),
 		CASE(test_a_shard_stays_where_it_is_moved_after_an_outage),
 		CASE(test_a_move_of_a_failing_shard_is_like_its_failure),
+		CASE(test_a_move_in_the_midst_of_an_outage_keeps_the_first_worker),
+		CASE(test_two_shards_that_fail_elsewhere_show_a_shared_outage),
+		CASE(test_one_shard_that_fails_elsewhere_shows_nothing),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -274,6 +274,18 @@ describe("a rule of the rebalance", function()
       end
     end)
 
+    it("makes way among hundreds of moves in flight", function()
+      local policy = with('{ name = "few", causes = { "repair" }, may_start = function(p) return #p.moves < 299 end }',
+        { replace_dead_after_s = 60, leaders = "off" })
+      local moves = {}
+      for i = 1, 300 do
+        moves[i] = { topic = "u", partition = i - 1, from = "b", to = "c" }
+      end
+      local c = fleet("abcdx", { many("t", 1, "ax"), many("u", 300, "ab") }, max_moves(1000)):apply(moves)
+      local r = veena.try(policy, dead(c, "x"))
+      assert.same({ 3, "t" }, { #r.intents, copies(r) })
+    end)
+
     it("lets only a partition that rejects writes take the place of a drain", function()
       assert.same({ 0, "u u" }, { run(1, 8, true) })
       assert.same({ 2, "t t" }, { run(2, 8, true) })

@@ -35,8 +35,15 @@ local function can_start(plan, move, cause, aborted)
   return not plan.held or require("engine.held").permits_without(plan, move, cause, aborted)
 end
 
----Returns the moves to abort, or nil if none need be or none would help. Usually a single one is enough. Otherwise
----this takes all, and spares one after another, the last choice first.
+---Returns the `chosen` moves, and the first `count` of the list.
+---@type fun(chosen: engine.Move[], list: engine.Move[], count: integer): engine.Move[]
+local function join(chosen, list, count)
+  return table.move(list, 1, count, #chosen + 1, table.move(chosen, 1, #chosen, 1, {}))
+end
+
+---Returns the moves to abort, or nil if none need be or none would help. It bisects for the shortest start of the list
+---that is enough, whose last move is then needed, and repeats that among the moves before it. If the work runs out,
+---it takes all of those.
 ---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, is_critical: boolean?): engine.Move[]?
 local function choose(plan, move, cause, is_critical)
   if can_start(plan, move, cause, {}) then
@@ -46,22 +53,25 @@ local function choose(plan, move, cause, is_critical)
   if not can_start(plan, move, cause, list) then
     return nil
   end
-  for _, other in ipairs(list) do
-    if plan.budget.work <= 0 then
-      return nil
-    elseif can_start(plan, move, cause, { other }) then
-      return { other }
+  local chosen = {}
+  local enough = #list
+  repeat
+    local too_few = 0
+    while enough - too_few > 1 do
+      local middle = (too_few + enough) // 2
+      if can_start(plan, move, cause, join(chosen, list, middle)) then
+        enough = middle
+      else
+        too_few = middle
+      end
     end
-  end
-  for i = #list, 1, -1 do
-    local spared = table.remove(list, i)
-    if plan.budget.work <= 0 then
-      return nil
-    elseif not can_start(plan, move, cause, list) then
-      table.insert(list, i, spared)
+    table.insert(chosen, list[enough])
+    enough = enough - 1
+    if can_start(plan, move, cause, chosen) then
+      return chosen
     end
-  end
-  return list
+  until enough == 0 or plan.budget.work <= 0
+  return join(chosen, list, enough)
 end
 
 ---Aborts what is in the move's way. With `is_critical`, that may also be the move of a drain or of a safer repair.
@@ -71,7 +81,7 @@ end
 ---aborted move would then start again.
 ---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, is_critical: boolean?): boolean
 function displacement.make_way(plan, move, cause, is_critical)
-  local aborted = plan.budget.work > 0 and choose(plan, move, cause, is_critical)
+  local aborted = not budget.is_half_spent(plan.budget) and choose(plan, move, cause, is_critical)
   if not aborted then
     return false
   end
@@ -80,7 +90,7 @@ function displacement.make_way(plan, move, cause, is_critical)
   for _, other in ipairs(aborted) do
     changes.abort(plan, other, ("the repair of %s/%d needs the slot"):format(move.p.topic, move.p.partition))
   end
-  if plan.held and cause.kind == "repair" then
+  if plan.held then
     return false
   end
   slots.earmark(plan, move, had_slot)

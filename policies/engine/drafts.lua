@@ -358,7 +358,8 @@ local function admit(plan, queue, draft)
   local is_first_step = plan.goal == plan.goals[1]
   local is_repair = need.cause.kind == "repair"
   local is_critical = is_repair and plan.slots.needed[1] and model.rejects_writes(plan, need.p)
-  local outranks_optional = plan.slots.optional[1] and (is_repair or not need.from)
+  local is_raised = not (is_repair or need.from)
+  local outranks_optional = plan.slots.optional[1] and (is_repair or is_raised and not plan.held)
   local may_displace = is_first_step and (is_critical or outranks_optional)
   if not (has_slot or may_displace) then
     if not (need.from and need.cause.is_urgent) then -- The backlog explains those by their member.

@@ -41,9 +41,22 @@ local function join(chosen, list, count)
   return table.move(list, 1, count, #chosen + 1, table.move(chosen, 1, #chosen, 1, {}))
 end
 
+---Returns the copies to or from one of the move's two members.
+---@type fun(move: engine.Move, list: engine.Move[]): engine.Move[]
+local function list_related(move, list)
+  local is_member = { [move.to] = true, [move.p.leader] = true }
+  local related = {}
+  for _, other in ipairs(list) do
+    if is_member[other.to] or is_member[other.p.leader] then
+      table.insert(related, other)
+    end
+  end
+  return related
+end
+
 ---Returns the moves to abort, or nil if none need be or none would help. It bisects for the shortest start of the list
 ---that is enough, whose last move is then needed, and repeats that among the moves before it. If the work runs out,
----it takes all of those.
+---it takes those of them that share a member with the move, or else all.
 ---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause, is_critical: boolean?): engine.Move[]?
 local function choose(plan, move, cause, is_critical)
   if can_start(plan, move, cause, {}) then
@@ -71,6 +84,11 @@ local function choose(plan, move, cause, is_critical)
       return chosen
     end
   until enough == 0 or plan.budget.work <= 0
+  local related = list_related(move, join({}, list, enough))
+  related = join(chosen, related, #related)
+  if can_start(plan, move, cause, related) then
+    return related
+  end
   return join(chosen, list, enough)
 end
 

@@ -1,10 +1,9 @@
 /* Smooth reported rates, and keep the ledger of each member's disk. */
 #include "fsm/reports/load.h"
 
-#include <math.h>
-#include <string.h>
-
 #include "fsm/changes/changes.h"
+#include <math.h>
+
 
 #define WINDOW 40       /* reports that the mean covers */
 #define NOISE_WINDOW 8  /* the same for the noise */
@@ -16,11 +15,12 @@
 
 /* Two minutes of warm-up, and the report that covers their end. */
 #define WARM_UP_MS 150000
-/* The most warm-ups in a row. A program that keeps restarting because it is overloaded must be seen as hot. */
+/* The most warm-ups in a row on one owner. A program that keeps restarting under its load must be seen as hot. */
 #define WARM_UPS_MAX 2
+#define RESTARTED 0x80 /* a bit of `warm_ups`: the program has restarted since this report */
 
 /* Any other value of `reporter` is a hash of a member's id. */
-enum { REPORTER_UNKNOWN, REPORTER_RESTARTED, REPORTER_FIRST_HASH };
+enum { REPORTER_UNKNOWN, REPORTER_FIRST_HASH };
 
 static double positive(double x)
 {
@@ -62,10 +62,13 @@ static void smooth(struct fsm_stat *s, const struct fsm_stat *last)
  * its target look overloaded, and cause the next move. */
 static void continue_warm_up(struct fsm_stats *s, const struct fsm_stats *last)
 {
-	const bool has_started = last->reporter != REPORTER_UNKNOWN && last->reporter != s->reporter;
+	const bool has_moved = last->reporter != REPORTER_UNKNOWN && last->reporter != s->reporter;
+	const bool has_restarted = (last->warm_ups & RESTARTED) != 0;
 	s->warm_up_ms = last->age_ms < last->warm_up_ms ? last->warm_up_ms - (uint32_t)last->age_ms : 0;
-	s->warm_ups = has_started || last->warm_up_ms > 0 ? last->warm_ups : 0;
-	if (has_started && s->warm_ups < WARM_UPS_MAX) {
+	s->warm_ups = 0;
+	if (!has_moved && (has_restarted || last->warm_up_ms > 0))
+		s->warm_ups = (uint8_t)(last->warm_ups & ~RESTARTED);
+	if ((has_moved || has_restarted) && s->warm_ups < WARM_UPS_MAX) {
 		s->warm_up_ms = WARM_UP_MS;
 		s->warm_ups++;
 	}
@@ -86,9 +89,8 @@ void fsm_load_set_reporter(struct fsm_stats *s, struct str member)
 /* The stored value is a struct fsm_stats that is cut off after its last item. */
 static void note_restart(void *value, const void *arg)
 {
-	const uint16_t reporter = REPORTER_RESTARTED;
 	(void)arg;
-	memcpy((char *)value + offsetof(struct fsm_stats, reporter), &reporter, sizeof(reporter));
+	((uint8_t *)value)[offsetof(struct fsm_stats, warm_ups)] |= RESTARTED;
 }
 
 void fsm_load_note_restart(struct fsm_reports *r, struct fsm_report_key partition)

@@ -169,15 +169,16 @@ int returns_on_state(struct apply *a, struct str topic, uint32_t partition, stru
 	return put_former(a, topic, partition, &former);
 }
 
+/* A shard that has been failing for long has a fault of its own. */
 static bool fails_elsewhere(struct apply *a, struct str topic, uint32_t partition, struct str name)
 {
 	const struct str owner = fsm_shard_owner(a->txn, topic, partition).owner;
 	struct fsm_shard_fault fault;
-	if (owner.len > 0 && fsm_get_run(a->txn, topic, partition).state == SHARD_FAILED &&
-	    !str_eq(fsm_worker_name_of(owner), name))
-		return true;
-	return fsm_get_shard_fault(a->txn, topic, partition, steady_time_of(a), &fault) &&
-	       steady_time_of(a) < fault.steady_ms + SAME_TIME_MS && !str_eq(fsm_worker_name_of(fault.worker), name);
+	if (fsm_get_shard_fault(a->txn, topic, partition, steady_time_of(a), &fault))
+		return steady_time_of(a) < fault.tried_since_ms + SAME_TIME_MS &&
+		       !str_eq(fsm_worker_name_of(fault.worker), name);
+	return owner.len > 0 && fsm_get_run(a->txn, topic, partition).state == SHARD_FAILED &&
+	       !str_eq(fsm_worker_name_of(owner), name);
 }
 
 /* A short outage can end before the shard has tried another worker. Other shards then show that it was shared. */

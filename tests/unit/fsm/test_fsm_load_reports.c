@@ -97,6 +97,18 @@ static void a_hot_program_that_keeps_restarting_is_seen(void **state)
 	assert_true(mean > 300);
 }
 
+static void each_move_begins_a_warm_up(void **state)
+{
+	(void)state;
+	assert_int_equal(report(partition, "rate", 100), 100);
+	for (int i = 0; i < 20; i++) {
+		owner = i / 4 % 2 ? "c" : "b";
+		if (i % 4 == 0)
+			fsm_load_note_restart(reports, partition);
+		assert_int_equal(report(partition, "rate", 900), 100);
+	}
+}
+
 static void a_warm_up_does_not_hide_a_size(void **state)
 {
 	(void)state;
@@ -214,6 +226,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_warm_up_does_not_count_but_a_lasting_load_does, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_restart_on_the_same_owner_begins_a_warm_up, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_hot_program_that_keeps_restarting_is_seen, setup, teardown),
+		cmocka_unit_test_setup_teardown(each_move_begins_a_warm_up, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_warm_up_does_not_hide_a_size, setup, teardown),
 		cmocka_unit_test_setup_teardown(bursts_are_averaged, setup, teardown),
 		cmocka_unit_test_setup_teardown(sizes_are_not_smoothed_and_expired_rates_are_forgotten, setup,

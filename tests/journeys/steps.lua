@@ -144,6 +144,8 @@ step("dead-machine", { event = "dead_machine" }, function()
 	local problem = clients.ledger:find_wrong_health(recovered, false)
 	assert(not problem, problem)
 	machines.power_on()
+	-- The broker gets its leaderships back when its delay ends, which must not be during the next step.
+	await(broker .. " takes work again", ([[veena --json members get %s | grep '"placeable": *true']]):format(broker))
 end)
 
 -- The topic has two replicas, so it takes writes again only if the slow one leaves the in-sync set.

@@ -143,7 +143,7 @@ static const struct sim_known_fault faults[] = {
 	{ "no-up-to-date-check", 10 },     { "apply-beyond-durable", 10 },
 	{ "applied-ahead-of-effects", 3 }, { "ack-before-sync", 5 },
 	{ "ack-before-durable", 5 },       { "stale-completion-taken", 35 },
-	{ "no-check-quorum", 11 },         { "conf-only-from-commit", 1 },
+	{ "no-check-quorum", 3 },          { "conf-only-from-commit", 1 },
 	{ "truncated-conf-kept", 57 },     { "torn-tail-accepted", 35 },
 	{ "damage-cut-off", 109 },         { "refusal-leaves-effects", 3 },
 	{ "prevote-counted-as-vote", 1 },  { "read-before-noop", 29 },

@@ -119,6 +119,7 @@ struct dice_rule {
 /* The first that fits counts: the special ones stand first. */
 static const struct dice_rule dice_texts[] = {
 	{ "worker registration", "addr", DICE_NOTHING },
+	{ "policy push", "repair_params", DICE_DOCUMENT },
 	{ "token", "id", DICE_KEY },
 	{ "token revoke", "id", DICE_KEY },
 	{ "topic", "name", DICE_TOPIC },

@@ -1,9 +1,9 @@
 /* Smooth reported rates, and keep the ledger of each member's disk. */
 #include "fsm/reports/load.h"
 
-#include "fsm/changes/changes.h"
 #include <math.h>
 
+#include "fsm/changes/changes.h"
 
 #define WINDOW 40       /* reports that the mean covers */
 #define NOISE_WINDOW 8  /* the same for the noise */

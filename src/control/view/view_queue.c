@@ -79,7 +79,7 @@ const struct move_queue *view_read_queue(lua_State *L, struct arena *a)
 		lua_pop(L, 1);
 		return NULL;
 	}
-	struct move_queue *q = arena_alloc(a, sizeof(*q));
+	struct move_queue *q = arena_zalloc(a, sizeof(*q));
 	q->backlog.repairs = read_number(L, "repairs");
 	q->backlog.repair_bytes = read_number(L, "repair_bytes");
 	q->backlog.drains = read_number(L, "drains");

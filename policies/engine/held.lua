@@ -149,7 +149,7 @@ end
 
 -- ---- balancing by single moves ----
 
----Once a move is held, the member that it would fill stays empty for now. The others must not take its share, which
+---Once a move is held, the member that it would fill stays empty. The others must not take its share, which
 ---they would have to pass on later. So only members above the mean give, and only those below it take.
 ---@type fun(plan: engine.Plan, measure: engine.Measure, from: engine.Member, to: engine.Member): boolean
 function held.skips_pair(plan, measure, from, to)

@@ -3,6 +3,8 @@
 --
 -- Only `with` loads this module. The core relies on that to tell whether a policy has rules.
 
+local rule_list = require "engine.rule_list"
+
 local move_rules = {}
 
 ---@class engine.Rule
@@ -25,7 +27,6 @@ local FIELD_NAMES = "name, causes, may_start, urgency, params or check_params"
 local CAUSES = { "repair", "replica_count", "pool", "drain", "full_disk", "goal", "balance", "transfer" }
 local DEFAULT_CAUSES = { "goal", "balance" }
 local HAS_NO_ORDER = { balance = true, transfer = true } -- These are found one by one, and not listed.
-local NAME_MAX = 64
 
 ---@type fun(format: string, ...: any)
 local function fail(format, ...)
@@ -63,19 +64,12 @@ end
 
 ---@type fun(rule: any, position: integer)
 local function validate(rule, position)
-  if type(rule) ~= "table" then
-    fail("rule %d is a %s; expected a table with a name", position, type(rule))
-  elseif rule.with and rule.plan then
+  if type(rule) == "table" and rule.with and rule.plan then
     fail("call `with` with a dot, not a colon")
-  elseif type(rule.name) ~= "string" or not rule.name:find("^[%w_.-]+$") or #rule.name > NAME_MAX then
-    fail("rule %d needs a name of 1 to %d characters of A-Z a-z 0-9 . _ -", position, NAME_MAX)
   end
-  for field, value in pairs(rule) do
-    if not FIELD_TYPES[field] then
-      fail("the rule %s has the unknown field '%s'; expected %s", rule.name, tostring(field), FIELD_NAMES)
-    elseif type(value) ~= FIELD_TYPES[field] then
-      fail("`%s` of the rule %s is a %s; expected a %s", field, rule.name, type(value), FIELD_TYPES[field])
-    end
+  local problem = rule_list.check_fields(rule, position, FIELD_TYPES, FIELD_NAMES)
+  if problem then
+    fail("%s", problem)
   end
   if not (rule.may_start or rule.urgency) then
     fail("the rule %s does nothing; give it `may_start` or `urgency`", rule.name)

@@ -37,7 +37,6 @@ local rule_calls = {}
 ---@class engine.Refusal
 ---@field rule string
 ---@field reason? string the rule's own words, or its error
----@field is_error? boolean
 
 local CALL_WORK = 200
 local MEMBER_WORK = 600
@@ -169,7 +168,7 @@ local function ask_rules(plan, rules, move, cause)
     if may_start == false then
       return { rule = rule.name, reason = type(reason) == "string" and reason or nil }
     elseif may_start == nil and cause ~= "repair" then
-      return { rule = rule.name, reason = reason, is_error = true }
+      return { rule = rule.name, reason = reason }
     end
   end
   return nil
@@ -218,7 +217,7 @@ function rule_calls.rank(plan, need, goal)
     local urgency, message = call(plan, rule, "urgency", move, "number")
     urgencies[i] = urgency or -math.huge
     if not urgency and cause ~= "repair" and not is_handing_over(plan, need.from) then
-      refusal = { rule = rule.name, reason = message, is_error = true }
+      refusal = { rule = rule.name, reason = message }
     end
   end
   return urgencies, refusal

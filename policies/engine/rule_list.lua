@@ -55,26 +55,32 @@ function rule_list.check_overrides(overrides, params)
   end
 end
 
-local function check_rule(rule, position)
+---Returns what is wrong with the name or the fields of a rule, or nil. The rules of the rebalance use it too.
+---@type fun(rule: any, position: integer, field_types: table<string, string>, field_names: string): string?
+function rule_list.check_fields(rule, position, field_types, field_names)
   if type(rule) ~= "table" then
-    fail("rule %d is a %s; expected a table with a name", position, type(rule))
+    return ("rule %d is a %s; expected a table with a name"):format(position, type(rule))
   elseif type(rule.name) ~= "string" or not rule.name:find("^[%w_.-]+$") or #rule.name > NAME_MAX then
-    fail("rule %d needs a name of 1 to %d characters of A-Z a-z 0-9 . _ -", position, NAME_MAX)
+    return ("rule %d needs a name of 1 to %d characters of A-Z a-z 0-9 . _ -"):format(position, NAME_MAX)
   end
   for field, value in pairs(rule) do
-    if not FIELD_TYPES[field] then
-      fail("the rule %s has the unknown field '%s'; expected %s", rule.name, tostring(field), FIELD_NAMES)
-    elseif not FIELD_TYPES[field]:find(type(value), 1, true) then
-      fail("`%s` of the rule %s is a %s; expected a %s", field, rule.name, type(value), FIELD_TYPES[field])
+    if not field_types[field] then
+      return ("the rule %s has the unknown field '%s'; expected %s"):format(rule.name, tostring(field), field_names)
+    elseif not field_types[field]:find(type(value), 1, true) then
+      return ("`%s` of the rule %s is a %s; expected a %s"):format(field, rule.name, type(value), field_types[field])
     end
   end
+  return nil
 end
 
 local function check_rules(rules, count)
   local is_taken = {}
   for position = 1, count do
     local rule = rules[position]
-    check_rule(rule, position)
+    local problem = rule_list.check_fields(rule, position, FIELD_TYPES, FIELD_NAMES)
+    if problem then
+      fail("%s", problem)
+    end
     if is_taken[rule.name] then
       fail("two rules have the name %s", rule.name)
     end

@@ -152,10 +152,14 @@ static void weigh_fault(const struct cluster_view *v, struct view_scope *s, stru
 {
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
-		if (m->worker.readiness != FSM_WORKER_FAILING)
-			s->standing[i].is_blamed |= str_eq(m->id, fault->blamed);
-		else if (!s->standing[i].is_suspect && fsm_shard_was_given_up_by(fault, m->id))
-			s->standing[i].is_suspect = !is_excused(v, m->id, at.topic, at.partition, fault);
+		struct view_worker *w = &s->standing[i];
+		if (m->worker.readiness == FSM_WORKER_FAILING) {
+			if (!w->is_suspect && fsm_shard_was_given_up_by(fault, m->id))
+				w->is_suspect = !is_excused(v, m->id, at.topic, at.partition, fault);
+		} else if (str_eq(m->id, fault->blamed)) {
+			w->is_blamed = true;
+			w->is_broken |= fsm_shard_failed_only_on(v->txn, at.topic, at.partition, m->id, v->steady_ms);
+		}
 	}
 }
 
@@ -189,7 +193,7 @@ static bool is_stated_as(const struct cluster_view *v, struct str id, const char
  * worker would pass for a spare, and its release would go untested. */
 static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 {
-	size_t receivers = 0, blamed = 0;
+	size_t receivers = 0, blamed = 0, broken = 0;
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
 		struct view_worker *w = &s->standing[i];
@@ -203,9 +207,11 @@ static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 		if (w->receives && !w->is_suspect && !is_unready) {
 			receivers++;
 			blamed += w->is_blamed;
+			broken += w->is_broken;
 		}
 	}
 	s->most_fail = 2 * blamed > receivers;
+	s->most_are_broken = 2 * broken > receivers;
 }
 
 static bool is_avoided(const struct view_scope *s, size_t row, enum view_avoid level,
@@ -214,6 +220,9 @@ static bool is_avoided(const struct view_scope *s, size_t row, enum view_avoid l
 	const struct view_worker *w = &s->standing[row];
 	const struct str id = s->rows[row].id;
 	if (level <= VIEW_AVOID_FAILING && !s->most_fail && (w->is_blamed || (fault && fsm_shard_has_tried(fault, id))))
+		return true;
+	/* In a small fleet, one shard with bad data and one broken machine already make a majority. */
+	if (level <= VIEW_AVOID_FAILING && !s->most_are_broken && w->is_broken)
 		return true;
 	if (level <= VIEW_AVOID_SUSPECT && w->is_suspect)
 		return true;

@@ -126,6 +126,28 @@ describe("shards", function()
 		end)
 	end)
 
+	harness.case("stay off a broken machine, although another shard fails everywhere", CLUSTER, function(c)
+		local node, fleet, workers = start(c, 12)
+		fleet:wait("all are ready", function() return workers.w1.ready and workers.w2.ready and workers.w3.ready end)
+		local bad = next(workers.w1.running)
+		local function fail_once(on)
+			fleet:wait("the bad shard is on " .. on.id, function() return on.running[bad] end)
+			on:release(bad, "bad data")
+			on:beat()
+		end
+		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
+		fail_once(workers.w1)
+		fail_once(fleet:wait("another worker tries", function()
+			return workers.w2.running[bad] and workers.w2 or workers.w3.running[bad] and workers.w3
+		end))
+		fleet:wait("the broken machine is empty", function()
+			for key in pairs(workers.w3.running) do workers.w3:release(key, "the disk is read-only") end
+			return #workers.w1.shards + #workers.w2.shards == 12
+		end)
+		local plan = fleet.sh:ok("veena policy try rebalance --no-check")
+		assert.is_nil(plan:match("jobs/%d[^\n]*" .. workers.w3.id:gsub("%-", "%%-")))
+	end)
+
 	Fleet.case("do not make the push of an older copy of the layout ask for consent", Fleet.jobs(2), function(fleet)
 		local sh = fleet.sh
 		sh:write("layout.lua", harness.read("policies/compat/v0_5/layout.lua"))

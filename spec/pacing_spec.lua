@@ -95,6 +95,28 @@ describe("the warm-up of a shard", function()
     assert.same({}, workers:run({ rebalance = BY_CPU }, 600).moves)
   end)
 
+  for _, joined_s in ipairs{ 30, 110 } do
+    it(("causes no further moves in a first deployment whose workers join after %d s"):format(joined_s), function()
+      local c = veena.cluster{ members = { { id = "a", kind = "worker", stats = { cpu = 1 } } },
+        topics = { { name = "jobs", partitions = 24 } }, assignments = {}, settings = { max_moves = 64 } }
+      local workers = veena.brokers(veena.settle({}, c), { report_s = 10 })
+      for number = 0, 23 do
+        local started_s = 0
+        workers:set_load("jobs", number, function(age_s)
+          if age_s == math.huge then
+            started_s = started_s + 10
+            age_s = started_s
+          end
+          return { cpu = age_s <= 120 and 0.6 or 0.1 }
+        end)
+      end
+      workers:run({ rebalance = BY_CPU }, joined_s)
+      workers:with{ members = { { id = "b", kind = "worker", stats = { cpu = 0 } },
+        { id = "c", kind = "worker", stats = { cpu = 0 } } } }
+      assert.equal(16, #workers:run({ rebalance = BY_CPU }, 900).moves)
+    end)
+  end
+
   it("does not hide a shard that stays hot", function()
     local workers = start()
     workers:apply{ { topic = "jobs", partition = 0, to = "b" } }

@@ -94,6 +94,8 @@ step("shrink", { needs = "grow" }, function()
 	await("the members are gone", "veena members >list && ! grep -E '^(b7|r5|w4)' list")
 end)
 
+step("rebalance-rule", {}, (require "journeys.growth"))
+
 -- The rest outlasts a lease, so that a member which still used its old token would stop working.
 step("rotate-tokens", { rest_s = 12 }, function()
 	for _, token in ipairs {

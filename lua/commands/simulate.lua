@@ -334,7 +334,7 @@ end
 local function simulate(c, call)
   local o = call.options
   check_options(o)
-  kafka.remove_script(o)
+  local _ <close> = kafka.remove_script_on_error(o.batches)
   local candidates, single_files = read_candidates(call.args)
   local texts, tags = read_overrides(o.set), read_pairs(o.tag, "tag")
   local brokers = read_brokers(o)

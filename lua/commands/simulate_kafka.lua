@@ -3,14 +3,13 @@
 local EXIT = require "veena.exit_codes"
 local batches = require "veena.kafka.batches"
 local client = require "veena.client"
-local directory = require "veena.directory"
-local files = require "veena.files"
+local doubts = require "veena.kafka.doubts"
 local json = require "veena.json"
 local literal = require "veena.literal"
 local new_plan = require("veena.kafka.plan").new
 local output = require "veena.output"
+local plan_files = require "veena.kafka.plan_files"
 local read_request = require "veena.kafka.request"
-local reassignment = require "veena.kafka.reassignment"
 local rewrite_report = require "veena.kafka.report"
 local rule_guard = require "veena.kafka.rule_guard"
 local script = require "veena.kafka.script"
@@ -20,7 +19,6 @@ local text = require "veena.kafka.text"
 local kafka = {}
 
 local BATCH_MOVES, BATCH_BYTES = 20, 100 << 30
-local BATCH_NAME = "^batch%-%d+%.json$"
 
 kafka.OPTIONS = {
   { name = "replicas", kind = "list", help = "Kafka: change a topic's number of replicas, as TOPIC=COUNT" },
@@ -32,6 +30,7 @@ kafka.OPTIONS = {
   { name = "batch-moves", kind = "integer", help = "Replicas that a broker receives or sends per batch; default 20" },
   { name = "batch-bytes", kind = "integer", help = "Bytes that a broker receives or sends in a batch; default 100GiB" },
   { name = "strict", kind = "flag", help = "Kafka: fail, and write no file, if the plan is incomplete" },
+  { name = "accept", kind = "list", value = "DOUBT", help = "Kafka: accept a doubt that a warning names; repeatable" },
 }
 
 local function usage(format, ...)
@@ -52,6 +51,11 @@ function kafka.check_options(o)
       usage("--%s must be at least 1", option.name)
     end
   end
+  for _, code in ipairs(o.accept or {}) do
+    if not text.set_of(doubts.CODES)[code] then
+      usage("invalid --accept '%s'; expected one of %s", code, table.concat(doubts.CODES, ", "))
+    end
+  end
   if (o["batch-moves"] or o["batch-bytes"]) and not o.batches then
     usage("--batch-moves and --batch-bytes limit the batches; use them with --batches")
   elseif o["batch-bytes"] and not o.sizes then
@@ -59,14 +63,7 @@ function kafka.check_options(o)
   end
 end
 
----A plan that fails must not leave the script of an earlier one to be run in its place. The batches stay until they
----are replaced, because the throttle of one that is running is removed with its file.
----@param o table
-function kafka.remove_script(o)
-  if o.batches then
-    os.remove(o.batches .. "/run.sh")
-  end
-end
+kafka.remove_script_on_error = plan_files.remove_script_on_error
 
 -- ---- before the simulation ----
 
@@ -141,92 +138,14 @@ end
 
 -- ---- after the simulation ----
 
----@class veena.KafkaFile
----@field path string
----@field partitions veena.KafkaPartition[]
----@field changes veena.KafkaBatch
-
--- Kafka refuses a file that names a broker that is down, even for a partition that does not change.
-local function describe_single_file(plan, path)
-  local partitions = {}
-  for _, p in ipairs(plan.fleet.partitions) do
-    local is_accepted = true
-    for _, id in ipairs(p.replicas) do
-      is_accepted = is_accepted and plan.was_up[id]
-    end
-    if is_accepted or plan.change_of[p] then
-      table.insert(partitions, p)
-    end
-  end
-  return { path = path, partitions = partitions, changes = plan.changes }
-end
-
-local function describe_batches(plan, o, run, needs_guard)
+---@return veena.KafkaBatch[]
+local function divide(plan, o, run, result)
   local limits = { moves = o["batch-moves"] or BATCH_MOVES, bytes = o["batch-bytes"] or BATCH_BYTES }
-  local divided = batches.divide(plan.changes, limits, needs_guard and rule_guard.new(plan, run) or rule_guard.NONE)
-  local list, name = {}, ("%%s/batch-%%0%dd.json"):format(math.max(3, #tostring(#divided)))
-  for i, changes in ipairs(divided) do
-    list[i] = { path = name:format(o.batches:gsub("(.)/+$", "%1"), i), partitions = {}, changes = changes }
-    for k, change in ipairs(changes) do
-      list[i].partitions[k] = change.partition
-    end
+  local guard = rule_guard.NONE
+  if rule_guard.is_needed(result.candidates, result.overrides) then
+    guard = rule_guard.new(plan, run)
   end
-  return list
-end
-
-local function summarize(plan, file)
-  local summary = { file = file.path, partitions = #file.changes, moves = 0, bytes = 0, excess = file.changes.excess,
-    commands = script.list_commands(plan, file.changes, file.path) }
-  for _, change in ipairs(file.changes) do
-    summary.moves = summary.moves + #change.added
-    summary.bytes = summary.bytes + #change.added * (change.partition.bytes or 0)
-    summary.awaits = summary.awaits or change.awaits
-  end
-  return summary
-end
-
--- The batches of an earlier plan must not be executed as a part of this one.
-local function clear_batches(dir)
-  files.make_directory(dir)
-  local names, problem = directory.list(dir)
-  if not names then
-    return client.fail(EXIT.FAILED, problem)
-  end
-  for _, name in ipairs(names) do
-    if name:find(BATCH_NAME) then
-      local is_removed, why = os.remove(dir .. "/" .. name)
-      if not is_removed then
-        client.fail(EXIT.FAILED, why)
-      end
-    end
-  end
-end
-
--- The script names the batches without their folder, so that the folder can be copied to another machine.
-local function write_batches(plan, dir, list)
-  local summaries = {}
-  clear_batches(dir)
-  for i, file in ipairs(list) do
-    files.write(file.path, reassignment.encode(plan, file.partitions))
-    summaries[i] = summarize(plan, file)
-    summaries[i].commands = script.list_commands(plan, file.changes, file.path:match("[^/]*$"), true)
-  end
-  files.write(dir .. "/run.sh", script.build(plan, summaries))
-end
-
--- Returns the files to execute. With batches, the single file is only a record.
-local function write_files(plan, o, run, result)
-  local list = {}
-  if o.out then
-    local file = describe_single_file(plan, o.out)
-    files.write(file.path, reassignment.encode(plan, file.partitions))
-    list = plan.changes[1] and { file } or {}
-  end
-  if o.batches then
-    list = describe_batches(plan, o, run, rule_guard.is_needed(result.candidates, result.overrides))
-    write_batches(plan, o.batches, list)
-  end
-  return list
+  return batches.divide(plan.changes, limits, guard)
 end
 
 ---Completes the report, and writes the plan's files unless it has failed.
@@ -244,9 +163,11 @@ function kafka.finish(plan, o, result, run)
   rewrite_report(report, plan, run)
   local failure = not report.converged and "the simulation did not converge"
     or o.strict and report.incomplete[1] and "the plan is incomplete (--strict)" or nil
-  report.batches = {}
-  for i, file in ipairs(failure and {} or write_files(plan, o, run, result)) do
-    report.batches[i] = summarize(plan, file)
+  if failure then
+    report.batches = {}
+    plan_files.remove_script(o.batches)
+  else
+    report.batches = plan_files.write(plan, o.out, o.batches, o.batches and divide(plan, o, run, result))
   end
   for _, score in ipairs{ report.before, report.after, report.during } do
     json.array(score.below_min_in_sync_partitions)

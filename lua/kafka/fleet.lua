@@ -27,6 +27,8 @@ local text = require "veena.kafka.text"
 ---@field topics veena.KafkaTopic[] by name
 ---@field partitions veena.KafkaPartition[] in the order of the file
 ---@field has_sizes boolean
+---@field disks table<string, veena.KafkaDisks> by broker, for those that --sizes has
+---@field unlisted_example? string a partition that exists according to the files, but is not in `partitions`
 
 local PARTITIONS_MAX = 4096 -- of one topic in veena
 local TOPIC_NAME_MAX = 249 -- Kafka's own limit
@@ -40,9 +42,10 @@ local function warn(where, message, ...)
 end
 
 local function parse(reader, name, content)
-  local ok, result = pcall(reader, content or text.decode(files.read(name)), function(...) warn(name, ...) end)
+  content = content or text.decode(files.read(name))
+  local ok, result, more = pcall(reader, content, function(...) warn(name, ...) end)
   if ok then
-    return result
+    return result, more
   elseif type(result) == "table" and result.problem then
     fail(result.line and name .. ":" .. result.line or name, "%s", result.problem)
   end
@@ -121,10 +124,39 @@ local function number_partitions(name, topic)
   end
 end
 
-local function add_sizes(name, rows, brokers)
+---Kafka numbers a topic's partitions from 0, so a gap shows a missing one just as the count in a heading does.
+---@param topics veena.KafkaTopic[]
+---@param headings veena.KafkaHeading[]
+---@return string? name
+local function find_missing_partition(topics, headings)
+  local listed = {}
+  for _, topic in ipairs(topics) do
+    listed[topic.name] = #topic.partitions
+    for _, row in ipairs(topic.partitions) do
+      if row.partition ~= row.index then
+        return topic.name .. "-" .. row.index
+      end
+    end
+  end
+  for _, heading in ipairs(headings) do
+    local count = listed[heading.topic] or 0
+    if count < tonumber(heading.count) then
+      return heading.topic .. "-" .. count
+    end
+  end
+  return nil
+end
+
+---@param name string
+---@param fleet veena.KafkaFleet
+local function add_sizes(name, fleet)
+  local rows, brokers = fleet.partitions, fleet.brokers
   local sizes, assigned, unsized = parse(read_log_dirs, name), {}, {}
+  local unclaimed = sizes.partitions
   for _, row in ipairs(rows) do
-    row.bytes = sizes.partitions[row.topic .. "-" .. row.partition]
+    local log_name = text.log_name_of(row)
+    row.bytes = unclaimed[log_name]
+    unclaimed[log_name] = nil
     for _, id in ipairs(row.replicas) do
       assigned[id] = (assigned[id] or 0) + (row.bytes or 0)
     end
@@ -132,8 +164,15 @@ local function add_sizes(name, rows, brokers)
       table.insert(unsized, row)
     end
   end
+  for log_name in pairs(unclaimed) do
+    if not fleet.unlisted_example or log_name < fleet.unlisted_example then
+      fleet.unlisted_example = log_name
+    end
+  end
+  fleet.disks = sizes.brokers
   for _, broker in ipairs(brokers) do
-    broker.other_bytes = math.max(0, (sizes.brokers[broker.id] or 0) - (assigned[broker.id] or 0))
+    local disks = sizes.brokers[broker.id] or { bytes = 0 }
+    broker.other_bytes = math.max(0, disks.bytes - (assigned[broker.id] or 0))
   end
   if unsized[1] then
     warn(name, "%d of %d partitions have no size, such as %s/%d", #unsized, #rows, unsized[1].topic,
@@ -147,7 +186,7 @@ end
 ---@param sizes_file string?
 ---@return veena.KafkaFleet? nil if the file is in none of Kafka's formats
 return function(name, content, brokers_file, sizes_file)
-  local rows = parse(read_partitions, name, content)
+  local rows, headings = parse(read_partitions, name, content)
   if not rows then
     return nil
   end
@@ -157,8 +196,10 @@ return function(name, content, brokers_file, sizes_file)
   for _, topic in ipairs(topics) do
     number_partitions(name, topic)
   end
+  local fleet = { brokers = brokers, topics = topics, partitions = rows, has_sizes = sizes_file ~= nil, disks = {},
+    unlisted_example = find_missing_partition(topics, headings or {}) }
   if sizes_file then
-    add_sizes(sizes_file, rows, brokers)
+    add_sizes(sizes_file, fleet)
   end
-  return { brokers = brokers, topics = topics, partitions = rows, has_sizes = sizes_file ~= nil }
+  return fleet
 end

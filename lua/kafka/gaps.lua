@@ -1,5 +1,6 @@
 -- Find what a plan for Kafka leaves undone.
 
+local doubts = require "veena.kafka.doubts"
 local text = require "veena.kafka.text"
 
 local name_of, set_of = text.name_of, text.set_of
@@ -161,6 +162,9 @@ function gaps.list(report, plan)
   end
   find_broken_rules(report, plan, add)
   find_refusals(plan, add)
+  for _, doubt in ipairs(doubts.list(plan)) do
+    table.insert(list, doubt)
+  end
   return list
 end
 

@@ -3,9 +3,15 @@
 local json = require "veena.json"
 local text = require "veena.kafka.text"
 
+---What the log directories of one broker hold.
+---@class veena.KafkaDisks
+---@field bytes number
+---@field replicas string[] by Kafka's name, with the future ones of moves between directories
+---@field error? string that of a directory that has failed
+
 ---@class veena.KafkaSizes
 ---@field partitions table<string, number> bytes of the largest replica, by Kafka's name, such as "orders-0"
----@field brokers table<string, number> bytes by id
+---@field brokers table<string, veena.KafkaDisks> by id
 
 local function fail()
   text.fail(nil, "expected the whole output of `kafka-log-dirs --describe`")
@@ -15,24 +21,33 @@ local function items_of(parent, name)
   if type(parent) ~= "table" or not text.is_list(parent[name]) then
     fail()
   end
-  return ipairs(parent[name])
+  return parent[name]
 end
 
 local function add_broker(sizes, broker, warn)
+  local dirs = items_of(broker, "logDirs")
+  local id = text.broker_id(broker.broker)
+  local disks = sizes.brokers[id] or { replicas = {} }
+  local names = disks.replicas
+  local largest = sizes.partitions
   local total = 0
-  for _, dir in items_of(broker, "logDirs") do
-    for _, replica in items_of(dir, "partitions") do
+  for _, dir in ipairs(dirs) do
+    for _, replica in ipairs(items_of(dir, "partitions")) do
       if type(replica) ~= "table" or type(replica.partition) ~= "string" or type(replica.size) ~= "number" then
         fail()
       end
+      local name = replica.partition
       total = total + replica.size
-      sizes.partitions[replica.partition] = math.max(sizes.partitions[replica.partition] or 0, replica.size)
+      largest[name] = math.max(largest[name] or 0, replica.size)
+      names[#names + 1] = name
     end
     if type(dir.error) == "string" then
-      warn("a log directory of broker %s has failed: %s", text.broker_id(broker.broker), dir.error)
+      disks.error = dir.error
+      warn("a log directory of broker %s has failed: %s", id, dir.error)
     end
   end
-  sizes.brokers[text.broker_id(broker.broker)] = total
+  disks.bytes = total
+  sizes.brokers[id] = disks
 end
 
 ---The tool prints two lines of text before its JSON. A file may have the output of several runs.
@@ -45,7 +60,7 @@ return function(content, warn)
   local at = content:match("[\r\n][ \t]*(){") or fail()
   while at do
     local document = content:match("^%b{}", at) or fail()
-    for _, broker in items_of(json.decode(document), "brokers") do
+    for _, broker in ipairs(items_of(json.decode(document), "brokers")) do
       add_broker(sizes, broker, warn)
     end
     at = content:match("[\r\n][ \t]*(){", at + #document)

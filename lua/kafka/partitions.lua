@@ -23,6 +23,10 @@ local text = require "veena.kafka.text"
 ---@field bytes? number
 ---@field index? integer its number in the simulation
 
+---@class veena.KafkaHeading
+---@field topic string
+---@field count string how many partitions the topic has, in digits
+
 local LINE_MAX = 4096
 local NAMES_SHOWN = 5
 local NONE = {}
@@ -188,12 +192,13 @@ local function read_description(content, warn)
   if content:find("ing Replicas:[ \t]*%d") then
     warn("a reassignment is in progress; the simulation starts from its result")
   end
-  return rows
+  return rows, headings
 end
 
 ---@param content string
 ---@param warn veena.Warn
 ---@return veena.KafkaPartition[]? nil if the file is in none of Kafka's formats
+---@return veena.KafkaHeading[]? headings
 return function(content, warn)
   -- `kafka-reassign-partitions --generate` prints the current assignment below a heading, and then a proposal.
   local document = json.decode(content:match("Current partition replica assignment%s+({[^\n]*)") or content)

@@ -34,11 +34,12 @@ end
 
 ---@param plan veena.KafkaPlan
 ---@param partitions veena.KafkaPartition[]
+---@param change_of table<veena.KafkaPartition, veena.KafkaChange> a partition without a change keeps its replicas
 ---@return string
-function reassignment.encode(plan, partitions)
+function reassignment.encode(plan, partitions, change_of)
   local numbers, lines = reassignment.number_brokers(plan.brokers), {}
   for i, p in ipairs(partitions) do
-    lines[i] = encode_partition(p, plan.change_of[p], numbers)
+    lines[i] = encode_partition(p, change_of[p], numbers)
   end
   return ('{"version":1,"partitions":[\n%s\n]}\n'):format(table.concat(lines, ",\n"))
 end

@@ -2,6 +2,7 @@
 
 local selectors = require "veena.spec.selectors"
 local spec = require "veena.spec"
+local text = require "veena.kafka.text"
 
 ---@class veena.KafkaRequest
 ---@field drained string[]
@@ -9,6 +10,7 @@ local spec = require "veena.spec"
 ---@field stopped string[]
 ---@field restarted string[] down for a while, and up again when the plan runs
 ---@field is_drained veena.IdSet
+---@field is_accepted table<veena.DoubtCode, boolean>
 ---@field counts table<string, integer> new numbers of replicas, by topic
 ---@field min_in_sync? integer for the topics that state none
 ---@field minimal? engine.MinimalRequest
@@ -93,6 +95,7 @@ return function(fleet, o, replaces_dead)
   local request = { drained = selectors.select(brokers, concat(o.drain, replaces_dead and dead or nil)),
     failed = selectors.select(brokers, o.fail), stopped = selectors.select(brokers, o.stop),
     restarted = selectors.select(brokers, concat(o.restart, o.crash)),
+    is_accepted = text.set_of(o.accept or {}),
     is_drained = {}, counts = read_counts(fleet, o.replicas), min_in_sync = o["min-in-sync"],
     minimal = (o.minimal or o.goal or o.fill) and read_minimal(o, brokers) or nil }
   for _, id in ipairs(request.drained) do

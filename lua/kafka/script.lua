@@ -1,5 +1,6 @@
 -- Kafka's commands for a plan: as a list to read, and as a script that runs them.
 
+local FUNCTIONS = require "veena.kafka.script_functions"
 local files = require "veena.files"
 local format_bytes = require "veena.format_bytes"
 local reassignment = require "veena.kafka.reassignment"
@@ -8,58 +9,10 @@ local text = require "veena.kafka.text"
 local script = {}
 
 local SERVER = '--bootstrap-server "$BOOTSTRAP"'
-local PROLOGUE = [[
-#!/bin/sh
-# Executes the batches in order. Set BOOTSTRAP to a broker's HOST:PORT, and THROTTLE to the bytes per second that a
-# broker may copy. If the cluster needs credentials, set COMMAND_CONFIG to their properties file.
-set -e
-: "${BOOTSTRAP:?}" "${THROTTLE:?}"
-case $COMMAND_CONFIG in "" | /*) ;; *) COMMAND_CONFIG=$PWD/$COMMAND_CONFIG ;; esac
-cd "$(dirname "$0")"
-
-# Some distributions name the tools without .sh, and an older election tool has its own option for the credentials.
-run() {
-	tool=$1 option=--command-config
-	shift
-	command -v "$tool" >/dev/null || tool=${tool%.sh}
-	if [ -z "$COMMAND_CONFIG" ]; then
-		"$tool" "$@"
-	else
-		case $tool in *election*) "$tool" --help 2>&1 | grep -q -e "$option" || option=--admin.config ;; esac
-		"$tool" "$@" "$option" "$COMMAND_CONFIG"
-	fi
-}
-
-# Repeats --verify until every partition has its new replicas, which also removes the throttle. An error or a stale
-# response may pass, but one that lasts for a minute, as after --cancel, ends the script.
-await() {
-	failures=0
-	while :; do
-		output=$(run "$@" 2>&1) || output="$output (failed)"
-		case $output in
-		*"(failed)") failures=$((failures + 1)) ;;
-		*"still in progress"*) failures=0 && echo "in progress: $(echo "$output" | grep -c "still in progress")" ;;
-		*"rather than"*) failures=$((failures + 1)) ;;
-		*complete*) return ;;
-		*) failures=$((failures + 1)) ;;
-		esac
-		if [ "$failures" -gt 6 ]; then
-			printf '%s\nThis batch is not complete, so no other is started. Its throttle may still be set.\n' "$output" >&2
-			exit 1
-		fi
-		sleep 10
-	done
-}
-
-# A replica that lags cannot be elected, which is no reason to stop.
-elect() {
-	run "$@" || echo "Some preferred leaders were not elected. Run that election again later." >&2
-}
-]]
 
 ---@class veena.KafkaCommand
 ---@field line string
----@field runner "run"|"await"|"elect" the script's function for it
+---@field runner "start"|"await"|"elect" the script's function for it
 ---@field names? string the command is repeated for each of these words, as $name
 
 local function join_sorted(set)
@@ -81,7 +34,7 @@ local function throttle_by_hand(plan, changes)
     end
   end
   local function alter(entity_type, names, setting)
-    return { runner = "run", names = join_sorted(names), line = ('kafka-configs.sh %s --alter --entity-type %s ' ..
+    return { runner = "start", names = join_sorted(names), line = ('kafka-configs.sh %s --alter --entity-type %s ' ..
       '--entity-name "$name" --add-config "leader.replication.throttled.%s,follower.replication.throttled.%s"')
       :format(SERVER, entity_type, setting, setting) }
   end
@@ -106,24 +59,46 @@ local function build_commands(plan, changes, path)
   local copies, leaves_down_broker = examine(plan, changes)
   local commands = copies and leaves_down_broker and throttle_by_hand(plan, changes) or {}
   local throttle = copies and not leaves_down_broker and ' --throttle "$THROTTLE"' or ""
-  table.insert(commands, { runner = "run", line = reassign .. " --execute" .. throttle })
+  table.insert(commands, { runner = "start", line = reassign .. " --execute" .. throttle })
   table.insert(commands, { runner = "await", line = reassign .. " --verify" })
   table.insert(commands, { runner = "elect",
     line = ("kafka-leader-election.sh %s --election-type preferred --path-to-json-file %s"):format(SERVER, file) })
   return commands
 end
 
+---@param command veena.KafkaCommand
+---@param prefix string
+---@return string
+local function format_command(command, prefix)
+  if command.names then
+    return ("for name in %s; do %s%s; done"):format(command.names, prefix, command.line)
+  end
+  return prefix .. command.line
+end
+
 ---Returns the shell commands that execute a file with a throttle, verify it, and elect the preferred leaders.
 ---@param plan veena.KafkaPlan
 ---@param changes veena.KafkaChange[] those in the file
 ---@param path string
----@param has_runners? boolean the commands are for the script
 ---@return string[]
-function script.list_commands(plan, changes, path, has_runners)
+function script.list_commands(plan, changes, path)
   local lines = {}
   for i, command in ipairs(build_commands(plan, changes, path)) do
-    local line = has_runners and command.runner .. " " .. command.line or command.line
-    lines[i] = command.names and ("for name in %s; do %s; done"):format(command.names, line) or line
+    lines[i] = format_command(command, "")
+  end
+  return lines
+end
+
+---Returns the same commands for the script, which first checks how far the batch has come.
+---@param plan veena.KafkaPlan
+---@param changes veena.KafkaChange[]
+---@param path string
+---@param undo_path string the file with the former replicas
+---@return string[]
+function script.list_steps(plan, changes, path, undo_path)
+  local lines = { ("check %s %s"):format(path, undo_path) }
+  for _, command in ipairs(build_commands(plan, changes, path)) do
+    table.insert(lines, format_command(command, command.runner .. " "))
   end
   return lines
 end
@@ -153,7 +128,7 @@ end
 ---@param batches table[] as in the report, but with the commands for the script
 ---@return string
 function script.build(plan, batches)
-  return PROLOGUE .. script.format(plan, batches)
+  return FUNCTIONS .. script.format(plan, batches)
 end
 
 return script

@@ -75,6 +75,13 @@ function text.name_of(p)
   return p.topic .. "/" .. p.partition
 end
 
+---Returns the name that Kafka's log directories have for a partition.
+---@param p veena.KafkaPartition
+---@return string
+function text.log_name_of(p)
+  return p.topic .. "-" .. p.partition
+end
+
 ---@param names string[]
 ---@return table<string, boolean>
 function text.set_of(names)

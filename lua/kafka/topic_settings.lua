@@ -5,6 +5,7 @@ local text = require "veena.kafka.text"
 ---@class veena.KafkaSettings
 ---@field min_in_sync? integer
 ---@field is_unclean? boolean a replica that is not in sync may be elected
+---@field has_constraints? boolean Confluent's placement constraints say where its replicas may be
 
 -- The settings that begin like this affect neither elections nor where a replica may be.
 local HARMLESS = { "cleanup.", "compression.", "delete.", "file.", "flush.", "index.", "local.retention.", "max.",
@@ -36,6 +37,9 @@ return function(configs, number)
       settings.is_unclean = value:lower():find("^true") ~= nil
     elseif not is_harmless(name) then
       table.insert(unknown, name)
+    end
+    if name == "confluent.placement.constraints" and value:find('[^"]') then
+      settings.has_constraints = true
     end
   end
   return settings, unknown

@@ -11,6 +11,7 @@
  *   veena.tls   TLS for a driver's own sockets        tls.c
  *   veena.rules  the server's validation of requests  rules.c
  *   veena.directory  the files and policy modules in a directory   directory.c
+ *   veena.replace  write several files, or none       replace.c
  *   veena.offline  work on the files of a node that does not run   offline.c, import.c, export.c, backup.c
  *   veena.codes, veena.topic_options, veena.version   main.c
  *
@@ -31,6 +32,7 @@ int cli_open_edit(lua_State *L);
 int cli_open_offline(lua_State *L);
 int cli_open_rules(lua_State *L);
 int cli_open_directory(lua_State *L);
+int cli_open_replace(lua_State *L);
 int cli_open_process(lua_State *L);
 int cli_open_tls(lua_State *L);
 int cli_open_progress(lua_State *L);

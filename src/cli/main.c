@@ -167,6 +167,7 @@ static int run_main(lua_State *L)
 	preload(L, "veena.secrets", cli_open_secrets);
 	preload(L, "veena.rules", cli_open_rules);
 	preload(L, "veena.directory", cli_open_directory);
+	preload(L, "veena.replace", cli_open_replace);
 	preload(L, "veena.version", open_version);
 	preload(L, "veena.program", open_program);
 	preload(L, "veena.spec", luaopen_veena_spec);

@@ -1,4 +1,4 @@
--- Try the Kafka planner on a real Kafka: its predictions of failures, and then the guide under load.
+-- Try the Kafka planner on a real Kafka: its predictions of failures, the guide under load, and run.sh.
 -- With CAPTURE=DIR, Kafka's outputs are kept as the fixtures of tests/cluster/specs/simulate/kafka_plans_spec.lua.
 
 local harness = require "cluster.harness"
@@ -150,6 +150,70 @@ local function check_result(dir, load)
 		tonumber(load:call("longest-pause", 3))))
 end
 
+local function reassign(file)
+	local tool = 'kafka-reassign-partitions.sh --bootstrap-server "$BOOTSTRAP" --reassignment-json-file ' .. file
+	execute(tool .. " --execute")
+	await(file, function()
+		local output = execute(tool .. " --verify")
+		return not output:find("in progress") and not output:find("rather than")
+	end)
+end
+
+local function read_replicas()
+	local lines = {}
+	for name, ids in topics("--describe"):gmatch("Topic: (%S+%s+Partition: %d+)[^\n]-\tReplicas: (%S+)") do
+		table.insert(lines, name .. " " .. ids)
+	end
+	table.sort(lines)
+	return table.concat(lines, "\n")
+end
+
+local function run_script(dir) return pcall(execute, ("THROTTLE=50000000 sh %s/run.sh"):format(dir)) end
+
+-- Someone raises the replicas of a partition of the first batch while the plan waits for its review.
+local function try_stale_plan(dir)
+	local undo = dir .. "/undo/before-001.json"
+	local row = json.decode(harness.read(c.dir .. "/" .. undo)).partitions[1]
+	table.insert(row.replicas, kafka_files.subtract({ 1, 2, 3, 5, 6 }, row.replicas)[1])
+	assert(io.open(c.dir .. "/raised.json", "w")):write(json.encode { version = 1, partitions = { row } }):close()
+	reassign("raised.json")
+	local raised = read_replicas()
+	local ok, output = run_script(dir)
+	assert(not ok and output:find("Kafka has changed since this plan was made"), output)
+	assert(read_replicas() == raised, "the stale plan has changed replicas")
+	print("ok  a stale plan changes nothing: " .. output:match("[^\n]* has the replicas [^\n]*"))
+	reassign(undo)
+end
+
+-- The first batch is left in progress, as by Ctrl-C. A low throttle keeps it there until the script has looked.
+local function try_second_run(dir, load)
+	local tool = ('kafka-reassign-partitions.sh --bootstrap-server "$BOOTSTRAP" --reassignment-json-file ' ..
+		"%s/batch-001.json --execute"):format(dir)
+	execute(tool .. " --throttle 1000")
+	assert(topics("--describe"):find("Adding Replicas: %d"), "the first batch has ended too soon")
+	execute(("(THROTTLE=50000000 sh %s/run.sh; echo status $?) >resumed.txt 2>&1 &"):format(dir))
+	local function output() return harness.read(c.dir .. "/resumed.txt") end
+	await("the script to wait", function() return output():find("in progress") or output():find("status") end)
+	execute(tool .. " --additional --throttle 50000000")
+	await("the script to end", function() return output():find("status") end)
+	assert(output():find("^in progress") and output():find("status 0"), output())
+	check_result(dir, load)
+	local ok, again = run_script(dir)
+	assert(ok and again:find("002.json is already complete") and not again:find("reassignment"), again)
+	print("ok  a second run continues a batch in progress, and a third starts none")
+end
+
+local function try_script(load)
+	local before = read_replicas()
+	execute("plan --drain 9 --minimal --strict --batches again --batch-moves 2")
+	try_stale_plan("again")
+	try_second_run("again", load)
+	assert(not execute("plan --drain 9 --minimal --strict 2>&1"):find("incomplete"))
+	for file in execute("ls -r again/undo/*.json"):gmatch("%S+") do reassign(file) end
+	assert(read_replicas() == before, "the files in undo have not restored the replicas")
+	print("ok  the files in undo restore the former replicas")
+end
+
 local function trial()
 	terminal.open(c.dir, "LC_ALL=C")
 	install_tools()
@@ -188,6 +252,7 @@ local function trial()
 	capture_state("encrypt")
 	execute("THROTTLE=50000000 sh encrypt/run.sh")
 	check_result("encrypt", load)
+	try_script(load)
 end
 
 local ok, problem = pcall(tasks.run, trial)

@@ -4,40 +4,11 @@ local harness = require "cluster.harness"
 local json = require "dkjson"
 local kafka_files = require "cluster.kafka_files"
 local page = require "docs.page"
-local shell = require "cluster.shell"
+local planner = require "cluster.kafka_planner"
 
 local FIXTURES = os.getenv("PWD") .. "/tests/fixtures/kafka"
 local name_of, subtract = kafka_files.name, kafka_files.subtract
-
-local function case(name, fn)
-	harness.case(name, { nodes = 1, start = false }, function(c) fn(shell(c), c.dir) end)
-end
-
--- Each text is a partition of the topic t, as "REPLICAS", "REPLICAS/IN SYNC" or "REPLICAS/IN SYNC/COLUMNS".
-local function rows_of(...)
-	local function ids(text) return json.decode("[" .. text .. "]") end
-	local rows = {}
-	for i, text in ipairs { ... } do
-		local replicas, in_sync, columns = text:match("^([^/]*)/?([^/]*)/?(.*)$")
-		rows[i] = { topic = "t", partition = i - 1, replicas = ids(replicas), bytes = 1000,
-			in_sync = text:find("/") and ids(in_sync) or nil, columns = columns ~= "" and columns or nil }
-	end
-	return rows
-end
-
-local function save(sh, rows, brokers, configs)
-	sh:write("topics", kafka_files.describe(rows, configs))
-	sh:write("brokers", type(brokers) == "string" and brokers or kafka_files.list_brokers(brokers))
-	sh:write("sizes", kafka_files.log_dirs(rows))
-end
-
--- Returns the report, the warnings and the plan.
-local function plan(sh, options, status)
-	local report = sh:exits(status or 0, ": >plan; veena simulate --from topics --members brokers --sizes sizes --json " ..
-		"--out plan 2>warnings " .. (options or ""))
-	local file = harness.read(sh.c.dir .. "/plan")
-	return json.decode(report), harness.read(sh.c.dir .. "/warnings"), file ~= "" and kafka_files.read_plan(file) or nil
-end
+local case, plan, rows_of, save = planner.case, planner.plan, planner.rows_of, planner.save
 
 local function read_batches(sh, report)
 	local batches = {}
@@ -242,35 +213,10 @@ describe("the batches of a plan for Kafka", function()
 		plan(sh, "--drain 2 --minimal --batches b --batch-moves 1")
 		sh:ok("touch b/notes && ls b | xargs", "batch-001.json batch-002.json batch-003.json notes run.sh")
 		local report, warnings = plan(sh, "--drain 2 --minimal --batches b/ --batch-bytes 2000")
-		sh:ok("ls b | xargs", "batch-001.json batch-002.json notes run.sh")
+		sh:ok("ls -A b | xargs", "batch-001.json batch-002.json notes run.sh undo\n")
+		sh:ok("ls -A b/undo | xargs", "before-001.json before-002.json\n")
 		assert.same({ "b/batch-002.json", 1000, "" }, { report.batches[2].file, report.batches[2].bytes, warnings })
 		assert.matches("limits are exceeded in 3 files", select(2, plan(sh, "--drain 2 --batches b --batch-bytes 999")))
-	end)
-
-	case("run in order, with credentials, and only while Kafka confirms each", function(sh)
-		save(sh, rows_of("1,2", "1,2"), "1 a\n2 b\n3 b")
-		plan(sh, "--drain 2 --minimal --batches b --batch-moves 1")
-		sh:ok("mkdir bin && ln -s /bin/true bin/sleep")
-		sh:write("bin/kafka-leader-election", '#!/bin/sh\necho "$*" >>"$HOME/calls"; false\n')
-		sh:write("bin/kafka-reassign-partitions", [[#!/bin/sh
-			echo "$*" >>"$HOME/calls"
-			case $* in *--verify*) ;; *) exit ;; esac
-			reply=$(head -n 1 "$HOME/replies") && sed -i '1{$!d}' "$HOME/replies"
-			echo "$reply" && [ "$reply" != timeout ] ]])
-		local function run(status, ...)
-			sh:write("replies", table.concat({ ... }, "\n") .. "\n")
-			sh:exits(status, ": >calls; chmod +x bin/kafka*; PATH=$PWD/bin:$PATH BOOTSTRAP=k THROTTLE=5 " ..
-				"COMMAND_CONFIG=client.properties sh b/run.sh")
-			return harness.read(sh.c.dir .. "/calls")
-		end
-		local calls = run(0, "t-0 is still in progress.", "timeout", "t-0 is completed.")
-		assert.matches("001.json %-%-execute %-%-throttle 5 %-%-command%-config /[^\n]*/client.properties\n", calls)
-		assert.equal(3, select(2, calls:gsub("001.json %-%-verify", "")))
-		assert.matches("001.json %-%-admin.config .*002.json %-%-execute", calls)
-		assert.not_matches("002", run(1, "timeout"))
-		assert.not_matches("002", run(1, "t-1 is completed. The replica set of t-0 is 1,2 rather than 1,3."))
-		plan(sh, "--drain 1 --drain 2 --strict --batches b", 1)
-		sh:ok("test ! -e b/run.sh && test -e b/batch-001.json")
 	end)
 
 	case("do not fill a broker before another replica has left it", function(sh)

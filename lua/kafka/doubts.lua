@@ -1,0 +1,156 @@
+-- Find reasons in Kafka's files to doubt that a plan does what was requested.
+--
+-- The plan covers only the partitions that --from lists, and ACLs or a filter can hide some from that list. A doubt
+-- counts only if it bears on the request: a list that lacks topics is harmless unless a broker is to be emptied.
+
+local text = require "veena.kafka.text"
+
+local doubts = {}
+
+---@alias veena.DoubtCode "unlisted"|"unconfirmed"|"failed-disk"|"constraints"
+---@alias veena.AddDoubt fun(code: veena.DoubtCode, format: string, ...: any)
+
+---The values of --accept.
+---@type veena.DoubtCode[]
+doubts.CODES = { "unlisted", "unconfirmed", "failed-disk", "constraints" }
+
+local SAVE_AGAIN = "save both files again, for all topics and as a user who may describe them"
+
+---@param ids string[]
+---@param wanted string
+---@return boolean
+local function contains(ids, wanted)
+  for _, id in ipairs(ids) do
+    if id == wanted then
+      return true
+    end
+  end
+  return false
+end
+
+---Compares a broker's log directories with the list of partitions, in both directions. A reassignment in progress
+---explains a difference, and makes the plan incomplete by itself.
+---@param fleet veena.KafkaFleet
+---@param id string
+---@param disks veena.KafkaDisks
+---@return string[] unlisted replicas that only the log directories have
+---@return string[] unstored replicas in sync that only the list has
+local function compare_replicas(fleet, id, disks)
+  local is_stored = text.set_of(disks.replicas)
+  local is_explained = {}
+  local unlisted = {}
+  local unstored = {}
+  for _, p in ipairs(fleet.partitions) do
+    if p.is_reassigning or contains(p.replicas, id) then
+      local name = text.log_name_of(p)
+      is_explained[name] = true
+      if p.in_sync[id] and not p.is_reassigning and not is_stored[name] then
+        table.insert(unstored, name)
+      end
+    end
+  end
+  for _, name in ipairs(disks.replicas) do
+    if not is_explained[name] then
+      is_explained[name] = true -- A replica that is moving between two directories is in both.
+      table.insert(unlisted, name)
+    end
+  end
+  return unlisted, unstored
+end
+
+---Returns true if the log directories show everything that the broker holds.
+---@param plan veena.KafkaPlan
+---@param id string a drained broker
+---@param add veena.AddDoubt
+---@return boolean
+local function check_log_dirs(plan, id, add)
+  local disks = plan.fleet.disks[id]
+  if not disks then
+    if plan.fleet.has_sizes and plan.was_up[id] then
+      add("unconfirmed", "--sizes lacks broker %s, so it cannot confirm that the plan covers all its replicas; " ..
+        "save the log directories of all brokers", id)
+    end
+    return false
+  end
+  local unlisted, unstored = compare_replicas(plan.fleet, id, disks)
+  if unlisted[1] then
+    add("unlisted", "broker %s keeps %s that --sizes shows and --from does not, such as %s; %s", id,
+      text.count(#unlisted, "replica"), unlisted[1], SAVE_AGAIN)
+  end
+  if disks.error then
+    add("unconfirmed", "a log directory of broker %s has failed, so --sizes cannot confirm that the plan covers all " ..
+      "its replicas; check that --from has every topic", id)
+  elseif unstored[1] then
+    add("unconfirmed", "--sizes lacks %s that --from shows on broker %s, such as %s, so one file is partial or " ..
+      "out of date; %s", text.count(#unstored, "replica"), id, unstored[1], SAVE_AGAIN)
+  end
+  return not disks.error and not unstored[1]
+end
+
+---@param plan veena.KafkaPlan
+---@param add veena.AddDoubt
+local function check_drains(plan, add)
+  local unlisted_example = plan.fleet.unlisted_example
+  for _, id in ipairs(plan.request.drained) do
+    local is_known = check_log_dirs(plan, id, add)
+    if not is_known and unlisted_example then
+      add("unlisted", "broker %s may keep replicas of partitions that --from lacks, such as %s; save all topics, " ..
+        "as a user who may describe them", id, unlisted_example)
+    end
+  end
+end
+
+---@param plan veena.KafkaPlan
+---@param add veena.AddDoubt
+local function check_targets(plan, add)
+  local received = {}
+  for _, change in ipairs(plan.changes) do
+    for _, id in ipairs(change.added) do
+      received[id] = (received[id] or 0) + 1
+    end
+  end
+  for _, broker in ipairs(plan.fleet.brokers) do
+    local id = broker.id
+    local disks = plan.fleet.disks[id]
+    if received[id] and disks and disks.error then
+      add("failed-disk", "broker %s would receive %s although one of its log directories has failed; repair it, " ..
+        "or add --drain %s", id, text.count(received[id], "replica"), id)
+    end
+  end
+end
+
+---@param plan veena.KafkaPlan
+---@param add veena.AddDoubt
+local function check_constraints(plan, add)
+  local count = 0
+  local example
+  for _, change in ipairs(plan.changes) do
+    if change.partition.settings.has_constraints and (change.added[1] or change.removed[1]) then
+      count = count + 1
+      example = example or text.name_of(change.partition)
+    end
+  end
+  if example then
+    add("constraints", "%s would move without regard to confluent.placement.constraints, such as %s; check that " ..
+      "the new replicas meet them, for example with a rule", text.count(count, "partition"), example)
+  end
+end
+
+---Returns the doubts that the request has not accepted.
+---@param plan veena.KafkaPlan
+---@return string[]
+function doubts.list(plan)
+  local list = {}
+  ---@type veena.AddDoubt
+  local function add(code, format, ...)
+    if not plan.request.is_accepted[code] then
+      table.insert(list, ("%s (to go ahead as it is, add --accept %s)"):format(format:format(...), code))
+    end
+  end
+  check_drains(plan, add)
+  check_targets(plan, add)
+  check_constraints(plan, add)
+  return list
+end
+
+return doubts

@@ -1,0 +1,179 @@
+-- Write a plan's files: one reassignment, or a folder with batches, their former replicas and the script.
+
+local EXIT = require "veena.exit_codes"
+local directory = require "veena.directory"
+local files = require "veena.files"
+local reassignment = require "veena.kafka.reassignment"
+local replace = require "veena.replace"
+local script = require "veena.kafka.script"
+
+local plan_files = {}
+
+---A file to execute, as in the report.
+---@class veena.KafkaFile
+---@field file string
+---@field undo_file? string the same partitions with their former replicas
+---@field partitions integer
+---@field moves integer
+---@field bytes number
+---@field commands string[]
+---@field excess? string
+---@field awaits? string
+
+---@class veena.FileChange
+---@field path string
+---@field text? string nil removes the file
+
+-- The former replicas have a folder of their own, so that a user's loop over DIR/*.json does not execute them.
+local UNDO_FOLDER = "undo"
+local SCRIPT = "run.sh"
+
+---@param plan veena.KafkaPlan
+---@param changes veena.KafkaBatch
+---@param path string
+---@return veena.KafkaFile
+local function summarize(plan, changes, path)
+  local summary = { file = path, partitions = #changes, moves = 0, bytes = 0, excess = changes.excess,
+    commands = script.list_commands(plan, changes, path) }
+  for _, change in ipairs(changes) do
+    summary.moves = summary.moves + #change.added
+    summary.bytes = summary.bytes + #change.added * (change.partition.bytes or 0)
+    summary.awaits = summary.awaits or change.awaits
+  end
+  return summary
+end
+
+---Kafka refuses a file that names a broker that is down, even for a partition that does not change.
+---@param plan veena.KafkaPlan
+---@return string
+local function encode_all(plan)
+  local partitions = {}
+  for _, p in ipairs(plan.fleet.partitions) do
+    local is_accepted = true
+    for _, id in ipairs(p.replicas) do
+      is_accepted = is_accepted and plan.was_up[id]
+    end
+    if is_accepted or plan.change_of[p] then
+      table.insert(partitions, p)
+    end
+  end
+  return reassignment.encode(plan, partitions, plan.change_of)
+end
+
+---@param writes veena.FileChange[]
+---@param dir string
+---@param pattern string
+local function add_removals(writes, dir, pattern)
+  local names, problem = directory.list(dir)
+  if not names then
+    error({ exit = EXIT.FAILED, message = problem, is_write_failure = true }, 0)
+  end
+  for _, name in ipairs(names) do
+    if name:find(pattern) then
+      table.insert(writes, { path = dir .. "/" .. name })
+    end
+  end
+end
+
+---The earlier script is removed first and the new one appears last, so that no script can run a mix of two plans. It
+---names the batches without their folder, so that the folder can be copied to another machine.
+---@param writes veena.FileChange[]
+---@param plan veena.KafkaPlan
+---@param dir string
+---@param batches veena.KafkaBatch[]
+---@return veena.KafkaFile[]
+local function add_batches(writes, plan, dir, batches)
+  local number_format = ("%%0%dd"):format(math.max(3, #tostring(#batches)))
+  local for_report = {}
+  local for_script = {}
+  table.insert(writes, { path = dir .. "/" .. SCRIPT })
+  add_removals(writes, dir, "^batch%-%d+%.json$")
+  add_removals(writes, dir .. "/" .. UNDO_FOLDER, "^before%-%d+%.json$")
+  for i, changes in ipairs(batches) do
+    local name = ("batch-%s.json"):format(number_format:format(i))
+    local undo_name = ("%s/before-%s.json"):format(UNDO_FOLDER, number_format:format(i))
+    local partitions = {}
+    for k, change in ipairs(changes) do
+      partitions[k] = change.partition
+    end
+    local summary = summarize(plan, changes, dir .. "/" .. name)
+    summary.undo_file = dir .. "/" .. undo_name
+    table.insert(writes, { path = summary.file, text = reassignment.encode(plan, partitions, plan.change_of) })
+    table.insert(writes, { path = summary.undo_file, text = reassignment.encode(plan, partitions, {}) })
+    for_report[i] = summary
+    for_script[i] = summarize(plan, changes, name)
+    for_script[i].commands = script.list_steps(plan, changes, name, undo_name)
+  end
+  table.insert(writes, { path = dir .. "/" .. SCRIPT, text = script.build(plan, for_script) })
+  return for_report
+end
+
+---@param dir string
+---@return string[] created the folders that are new, the inner one first
+local function make_folders(dir)
+  local undo_dir = dir .. "/" .. UNDO_FOLDER
+  local created = {}
+  for _, path in ipairs{ undo_dir, dir } do
+    if not directory.exists(path) and not files.exists(path) then
+      table.insert(created, path)
+    end
+  end
+  files.make_directory(undo_dir)
+  return created
+end
+
+---Writes all files or none, and returns those to execute. With batches, the single file is only a record.
+---@param plan veena.KafkaPlan
+---@param out? string the path of the single file
+---@param dir? string the folder for the batches
+---@param batches? veena.KafkaBatch[]
+---@return veena.KafkaFile[]
+function plan_files.write(plan, out, dir, batches)
+  local writes = {}
+  local summaries = {}
+  local created = {}
+  if out then
+    table.insert(writes, { path = out, text = encode_all(plan) })
+    if plan.changes[1] then
+      summaries[1] = summarize(plan, plan.changes, out)
+    end
+  end
+  if dir then
+    dir = dir:gsub("(.)/+$", "%1")
+    created = make_folders(dir)
+    summaries = add_batches(writes, plan, dir, assert(batches))
+  end
+  local is_written, problem = replace(writes)
+  if not is_written then
+    for _, path in ipairs(created) do
+      os.remove(path)
+    end
+    error({ exit = EXIT.FAILED, message = problem, is_write_failure = true }, 0)
+  end
+  return summaries
+end
+
+---A request that cannot be planned must not leave the script of an earlier one to be run in its place. The batches stay
+---until they are replaced, because the throttle of one that is running is removed with its file.
+---@param dir? string
+function plan_files.remove_script(dir)
+  if dir then
+    os.remove(dir .. "/" .. SCRIPT)
+  end
+end
+
+---Returns a to-be-closed value that removes the script if its block raises an error. Ctrl-C and a failed write say
+---nothing against the earlier plan, so that stays whole.
+---@param dir? string
+---@return table
+function plan_files.remove_script_on_error(dir)
+  local function close(_, problem)
+    local keeps_plan = type(problem) == "table" and (problem.interrupted or problem.is_write_failure)
+    if problem and not keeps_plan then
+      plan_files.remove_script(dir)
+    end
+  end
+  return setmetatable({}, { __close = close })
+end
+
+return plan_files

@@ -53,7 +53,7 @@ bench-repairs: $(B)/release/lib/veena/spec.so ## Benchmark the repairs after two
 	@$(call LUA_PATHS,release) $(LUA) tests/bench/repairs.lua
 
 .PHONY: bench-preview
-bench-preview: all $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark `veena simulate` against the last release (PARTITIONS=100000 ROUNDS=3)
+bench-preview: all $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark `veena simulate` against the last release (PART='kafka growth' PARTITIONS=100000 ROUNDS=3 BRIEF=1)
 	$(call install_debs,time)
 	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) BENCH=$(B)/release/bench VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/preview.lua
 

@@ -1,49 +1,219 @@
--- The CPU time and memory of `veena simulate` on a large fleet, against the last release's command.
+-- How long a user waits for a plan: the last release's command and this one in turn, on the same inputs.
+-- docs/benchmarks.md describes the parts. PARTITIONS scales all inputs, and the goals are set for its default.
 
 local brokers = require "bench.brokers"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
+local inputs = require "bench.preview_inputs"
+local json = require "dkjson"
+local measure = require "bench.measure"
 local new_results = require "bench.results"
 local release = require "cluster.release"
 local tasks = require "bench.tasks"
 
-local PARTITIONS = tonumber(os.getenv("PARTITIONS") or "") or 100000
-local ROUNDS = tonumber(os.getenv("ROUNDS") or "") or 3
-local BROKERS, PER_TOPIC, REPLICAS = 99, 100, 3
-local SCENARIOS = { "", "--add 1", "--drain b0001", "--fail b0001", "--fail rack=r1 --passes 20" }
+local FULL_SIZE = 100000
+local PARTITIONS = tonumber(os.getenv("PARTITIONS") or "") or measure.sized(FULL_SIZE, 5000)
+local ROUNDS = tonumber(os.getenv("ROUNDS") or "") or measure.sized(3, 1)
+local BROKERS = 99
+local MOVE_SLOTS = 1000
 local COMMANDS = { old = assert(release.veena, release.missing), new = os.getenv("VEENA") }
+local SIDES = { "old", "new" }
+local CPU, MEMORY = "CPU s", "MiB"
+local OFFLINE = { nodes = 1, start = false }
 
--- Returns CPU seconds and MiB.
-local function measure(c, program, scenario)
-	local path, command = c.dir .. "/time", table.concat(datanodes.command(c, program, "admin"), " ")
-	local pipe = assert(io.popen(("/usr/bin/time -q -f '%%U %%S %%M' -o %s %s simulate %s 2>&1")
-		:format(path, command, scenario)))
-	local text = pipe:read("a")
-	pipe:close()
-	assert(text:find("\nmoves +%d"), text)
-	local user, system, kib = harness.read(path):match("(%S+) (%S+) (%d+)")
-	return user + system, kib / 1024
+-- ---- running and comparing ----
+
+-- Returns the command's figures by name, and its output.
+local function run(c, command)
+	local ok = os.execute(("/usr/bin/time -q -f '%%U %%S %%M' -o %s/time %s >%s/out 2>%s/err")
+		:format(c.dir, command, c.dir, c.dir))
+	local user, system, kib = harness.read(c.dir .. "/time"):match("(%S+) (%S+) (%d+)")
+	return { [CPU] = user + system, [MEMORY] = kib / 1024 }, harness.read(c.dir .. "/out"), ok
 end
 
-local function run(c, results)
-	c:start()
-	local fleet = brokers.start(c, brokers.list(BROKERS).all)
-	fleet:call("create", PARTITIONS // PER_TOPIC, PER_TOPIC, REPLICAS)
-	brokers.settle(fleet, 60)
+local function run_to_success(c, command)
+	local figures, output, ok = run(c, command)
+	assert(ok, ("%s failed:\n%s%s"):format(command, output:sub(-1000), harness.read(c.dir .. "/err")))
+	return figures, output
+end
+
+local function simulate(c, side, options)
+	local figures, output = run_to_success(c, ("%s simulate --json %s"):format(COMMANDS[side], options))
+	local report = assert(json.decode(output))
+	figures.moves = #report.moves
+	figures["GiB copied"] = report.bytes / (1 << 30)
+	figures.passes = report.passes
+	figures["leader changes"] = report.leader_changes
+	figures.batches = report.batches and report.batches[1] and #report.batches
+	for _, name in ipairs { "bytes", "replicas", "leaders" } do
+		figures[("spread of %s, %% of the mean"):format(name)] = 100 * report.after[name].spread / report.after[name].mean
+	end
+	return figures
+end
+
+-- Calls measure_side(side) for the sides in turn, and prints their table. Returns the medians by side and name.
+local function compare(title, measure_side, sides)
+	local results = new_results(title, "new", "old")
+	local medians = { title = title, old = {}, new = {} }
 	for _ = 1, ROUNDS do
-		for _, scenario in ipairs(SCENARIOS) do
-			for side, program in pairs(COMMANDS) do
-				local seconds, mib = measure(c, program, scenario)
-				results:record(side, ("`simulate %s`, CPU s"):format(scenario), seconds)
-				results:record(side, ("`simulate %s`, MiB"):format(scenario), mib)
+		for _, side in ipairs(sides or SIDES) do
+			local figures, names = measure_side(side), {}
+			for name in pairs(figures) do table.insert(names, name) end
+			table.sort(names)
+			for _, name in ipairs(names) do
+				results:record(side, name, figures[name])
+				medians[side][name] = results:median(name, side)
 			end
 		end
 	end
+	results:print()
+	return medians
 end
 
-local results = new_results(PARTITIONS .. " partitions", "old", "new")
-local c = harness.new { nodes = 1, alone = true, auth = "benchmark-password", flags = { "--own-partitions", "off" } }
-local ok, err = pcall(tasks.run, function() run(c, results) end)
-c:close()
-assert(ok, err)
-results:print()
+local function ratio(a, b)
+	if a == b then return 1 end
+	return a / b
+end
+
+local function expect_speedup(row, least)
+	measure.goal(row.title .. ": CPU, old / new", row.old[CPU] / row.new[CPU], least)
+end
+
+local function compare_plans(c, title, options)
+	local row = compare(title, function(side) return simulate(c, side, options) end)
+	for _, name in ipairs { "moves", "GiB copied" } do
+		measure.goal_most(("%s: %s, new / old"):format(title, name), ratio(row.new[name], row.old[name]), 1.01)
+	end
+	for _, name in ipairs { "bytes", "replicas", "leaders" } do
+		local figure = ("spread of %s, %% of the mean"):format(name)
+		measure.goal_most(("%s: spread of %s, points above old"):format(title, name), row.new[figure] - row.old[figure], 1)
+	end
+	return row
+end
+
+-- `options` name an input of a tenth of the row's size.
+local function expect_linear(c, row, options)
+	local tenth = compare(row.title .. ", a tenth", function(side) return simulate(c, side, options) end, { "new" })
+	measure.goal_most(row.title .. ": CPU, against a tenth of the size", row.new[CPU] / tenth.new[CPU], 12)
+end
+
+local function write_dump(c, partitions)
+	return inputs.write_dump(c.dir, BROKERS, inputs.even_fleet(BROKERS, partitions))
+end
+
+-- ---- the parts ----
+
+measure.part("nothing", OFFLINE, function(c)
+	local row = compare_plans(c, "nothing to do", write_dump(c, PARTITIONS))
+	expect_speedup(row, 4)
+	expect_linear(c, row, write_dump(c, PARTITIONS // 10))
+end)
+
+measure.part("drain", OFFLINE, function(c)
+	local row = compare_plans(c, "drain", write_dump(c, PARTITIONS) .. " --drain b1")
+	expect_speedup(row, 3)
+	expect_linear(c, row, write_dump(c, PARTITIONS // 10) .. " --drain b1")
+end)
+
+measure.part("rule", OFFLINE, function(c)
+	local from = write_dump(c, PARTITIONS)
+	local layout = inputs.write(c.dir .. "/layout.lua", inputs.layout('m.tags.disk == "hdd"'))
+	local row = compare_plans(c, "rule", from .. " " .. layout)
+	local drain = compare("the same as a drain", function(side) return simulate(c, side, from .. " --drain b1") end,
+		{ "new" })
+	for _, name in ipairs { CPU, "leader changes" } do
+		measure.goal_most(("rule: %s, against the drain"):format(name), ratio(row.new[name], drain.new[name]), 1.25)
+	end
+end)
+
+measure.part("kafka", OFFLINE, function(c)
+	local function write(partitions)
+		return inputs.write_kafka(c.dir, BROKERS, inputs.even_fleet(BROKERS, partitions)) .. " --drain 1"
+	end
+	local row = compare_plans(c, "Kafka drain", write(PARTITIONS))
+	expect_speedup(row, 4)
+	measure.goal_most("Kafka drain: memory, new / old", row.new[MEMORY] / row.old[MEMORY], 0.55)
+	expect_linear(c, row, write(PARTITIONS // 10))
+end)
+
+measure.part("growth", OFFLINE, function(c)
+	local topics = 3000 * PARTITIONS // FULL_SIZE
+	local function write(count)
+		return inputs.write_kafka(c.dir, 14, inputs.uneven_fleet(12, count)) .. " --fill 13 --fill 14"
+	end
+	local row = compare_plans(c, "growth", write(topics))
+	expect_speedup(row, 7)
+	measure.goal_most("growth: passes, against those that the slots require",
+		row.new.passes / math.ceil(row.new.moves / MOVE_SLOTS), 2)
+	expect_linear(c, row, write(topics // 10))
+end)
+
+-- No limit is ever reached, so the rules change nothing but the work.
+measure.part("batches", OFFLINE, function(c)
+	local rows = inputs.even_fleet(30, PARTITIONS // 10)
+	local drain = ("%s --drain 1 --batches %s/batches "):format(inputs.write_kafka(c.dir, 30, rows), c.dir)
+	local function write_layout(name, expression)
+		return inputs.write(("%s/%s.lua"):format(c.dir, name), inputs.layout(expression))
+	end
+	local plain = compare("batches", function(side) return simulate(c, side, drain) end)
+	for _, rule in ipairs {
+		{ "max_per_broker", "--set max_per_broker=6" },
+		{ "a limit per topic", write_layout("per_topic", "plan:count(m, p.topic) >= 6") },
+		{ "a limit on m.replicas", write_layout("per_broker", "m.replicas >= " .. #rows) },
+	} do
+		local row = compare("batches, " .. rule[1], function(side) return simulate(c, side, drain .. rule[2]) end)
+		measure.goal_most(row.title .. ": CPU, against no rule", row.new[CPU] / plain.new[CPU], 2)
+	end
+end)
+
+local IDLE_SPEC = [[
+local veena = require "veena.spec"
+local members, topics, source = {}, {}, %q
+for i = 1, 6 do members[i] = { id = "b" .. i, tags = { rack = "r" .. i %% 3 } } end
+for i = 1, 10 do topics[i] = { name = "t" .. i, partitions = 12, replicas = 3 } end
+it("rests, and then notices a failure", function()
+  local policies = {}
+  if source ~= "" then policies.layout = veena.policy{ name = "layout.lua", source = source } end
+  local timeline = veena.timeline(policies, veena.cluster{ members = members, topics = topics }):advance(%d)
+  assert.same({}, timeline.report.verdicts)
+  assert.equal("dead", timeline:silence("b2"):advance(60).cluster:member("b2").status)
+end)
+]]
+
+measure.part("idle", OFFLINE, function(c)
+	local seconds = 86400 * PARTITIONS // FULL_SIZE
+	assert(os.execute(("mkdir %s/idle"):format(c.dir)))
+	for _, case in ipairs {
+		{ title = "idle day", source = "", speedup = 10 },
+		{ title = "idle day, a rule reads the clock", source = inputs.layout('m.id == "b1" and plan.now < 0'), speedup = 3 },
+	} do
+		inputs.write(c.dir .. "/idle/idle_spec.lua", IDLE_SPEC:format(case.source, seconds))
+		expect_speedup(compare(case.title, function(side)
+			return (run_to_success(c, ("%s policy test %s/idle"):format(COMMANDS[side], c.dir)))
+		end), case.speedup)
+	end
+end)
+
+local LIVE = { nodes = 1, alone = true, auth = "benchmark-password", flags = { "--own-partitions", "off" } }
+
+measure.part("live", LIVE, function(c)
+	tasks.run(function()
+		c:start()
+		local fleet = brokers.start(c, brokers.list(BROKERS).all)
+		fleet:call("create", PARTITIONS // 100, 100, 3)
+		brokers.settle(fleet, 60)
+		for _, scenario in ipairs { "", "--add 1", "--drain b0001", "--fail b0001", "--fail rack=r1 --passes 20" } do
+			local row = compare(("live, `simulate %s`"):format(scenario), function(side)
+				local command = table.concat(datanodes.command(c, COMMANDS[side], "admin"), " ")
+				local figures, output = run(c, command .. " simulate " .. scenario) -- The last one does not converge.
+				assert(output:find("\nmoves +%d"), output .. harness.read(c.dir .. "/err"))
+				return figures
+			end)
+			for _, name in ipairs { CPU, MEMORY } do
+				measure.goal_most(("%s: %s, new / old"):format(row.title, name), row.new[name] / row.old[name], 2)
+			end
+		end
+	end)
+end)
+
+measure.finish()

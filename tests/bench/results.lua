@@ -26,9 +26,9 @@ local function summarize(values)
 	return median, rounded(median) .. range
 end
 
--- Returns our side's median of a row, or nil if it has no figure.
-function Results:median(name)
-	return self.rows[name] and (summarize(self.rows[name][self.ours]))
+-- Returns a side's median of a row, or nil if it has no figure. The default side is ours.
+function Results:median(name, side)
+	return self.rows[name] and (summarize(self.rows[name][side or self.ours]))
 end
 
 function Results:print()

@@ -1,8 +1,10 @@
 /* Run one version of a policy once: load it, do the call's set-up or resume a saved one, and make the call. */
 #include <lauxlib.h>
+#include <string.h>
 
 #include "base/clock.h"
 #include "control/policy/policy_internal.h"
+#include "control/sandbox/coverage.h"
 
 struct attempt {
 	struct policy_text text;
@@ -220,13 +222,14 @@ int policy_try_version(struct policy_set *ps, struct policy_held *v, const struc
 	return rc;
 }
 
-int policy_run_trial(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault)
+/* Runs the text in a sandbox that has been renewed for it, and records the fault in the trial. */
+static int run_in_trial(struct policy_set *ps, struct sandbox *sb, const struct policy_text *text,
+                        const struct policy_call *call, struct sandbox_fault *fault)
 {
-	struct attempt at = { .text = ps->trial->text, .call = call };
-	const struct sandbox_modules modules = policy_modules_of(&at.text);
-	ps->trial->sandbox = ps->sandbox = sandbox_renew(ps->sandbox, call->budget, &modules);
-	attach(ps, ps->sandbox, call->view);
-	int rc = finish_attempt(ps->sandbox, &at, set_up(ps->sandbox, &at, fault), fault);
+	struct attempt at = { .text = *text, .call = call };
+	ps->trial->sandbox = sb;
+	attach(ps, sb, call->view);
+	int rc = finish_attempt(sb, &at, set_up(sb, &at, fault), fault);
 	const struct sandbox_fault *error = call->subjects ? policy_subjects_take_fault(call->subjects) : NULL;
 	if (error) {
 		*fault = *error;
@@ -247,4 +250,41 @@ int policy_run_trial(struct policy_set *ps, const struct policy_call *call, stru
 		return ERR_INVALID;
 	}
 	return rc;
+}
+
+int policy_run_trial(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault)
+{
+	const struct sandbox_modules modules = policy_modules_of(&ps->trial->text);
+	ps->sandbox = sandbox_renew(ps->sandbox, call->budget, &modules);
+	return run_in_trial(ps, ps->sandbox, &ps->trial->text, call, fault);
+}
+
+/* Overrides of parameters are applied after the modules have loaded, so they make no difference here. */
+static bool is_shipped_text(const struct policy_text *text, const struct policy_held *shipped)
+{
+	const struct policy_text original = policy_text_of(shipped);
+	return str_eq(text->text, original.text) && strcmp(text->chunk, original.chunk) == 0 &&
+	       text->engine == original.engine && (!text->lib || text->lib->count == 0);
+}
+
+int policy_run_previewed(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault)
+{
+	struct policy_held *v = &ps->versions[call->kind][POLICY_SHIPPED];
+	struct policy_text text = ps->trial->text;
+	if (coverage_is_on()) /* It counts the lines that run while a module loads. */
+		return policy_run_trial(ps, call, fault);
+	if (!v->present)
+		policy_load_shipped(ps, call->kind);
+	const bool is_shipped = is_shipped_text(&text, v);
+	if (is_shipped) {
+		text = policy_text_of(v);
+		text.params = ps->trial->text.params;
+	} else {
+		v = &ps->versions[call->kind][POLICY_FILE];
+	}
+	const struct sandbox_modules modules = policy_modules_of(&text);
+	struct sandbox *sb = sandbox_renew(policy_choose_sandbox(ps, call->kind, v), call->budget, &modules);
+	if (is_shipped && call->kind == POLICY_REBALANCE)
+		sandbox_trust(sb);
+	return run_in_trial(ps, sb, &text, call, fault);
 }

@@ -118,7 +118,7 @@ struct policy_set *policy_set_new(const char *dir)
 	if (dir)
 		ps->dir = mem_strdup(dir);
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
-		for (int s = 0; s < POLICY_SOURCE_COUNT; s++)
+		for (int s = 0; s < POLICY_SHIPPED; s++)
 			snprintf(ps->versions[k][s].chunk, sizeof(ps->versions[k][s].chunk), "%s.lua",
 			         policy_kind_name((enum policy_kind)k));
 		policy_load_shipped(ps, (enum policy_kind)k);
@@ -151,13 +151,13 @@ void policy_set_free(struct policy_set *ps)
 			buf_fini(&ps->versions[k][s].repair_params);
 			arena_fini(&ps->versions[k][s].arena);
 		}
+		sandbox_free(ps->precompiled[k]);
 		sandbox_free(ps->preloaded[k]);
 	}
 	arena_fini(&ps->lib.memory);
 	buf_fini(&ps->defaults);
 	bytecode_cache_free(ps->codes);
 	sandbox_free(ps->sandbox);
-	sandbox_free(ps->placement_sandbox);
 	mem_free(ps->dir);
 	mem_free(ps);
 }
@@ -456,8 +456,11 @@ static int run_per_subject(struct policy_set *ps, const struct policy_call *call
 
 int policy_run(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault)
 {
+	const bool starts_fast = ps->preview && !ps->preview->takes_no_shortcuts;
 	if (ps->preview && !(ps = choose_trial(ps->preview, call->kind, fault)))
 		return ERR_INVALID;
+	if (starts_fast)
+		return policy_run_previewed(ps, call, fault);
 	if (ps->trial) {
 		const int rc = policy_run_trial(ps, call, fault);
 		ps->trial->instructions = sandbox_instructions(ps->sandbox);

@@ -139,6 +139,7 @@ struct policy_set *policy_set_new_trial(struct policy_trial *trial); /* borrows 
 struct policy_preview {
 	struct policy_set *trials[POLICY_KIND_COUNT]; /* A call of a kind without one fails. */
 	uint64_t deadline_ms;                         /* Monotonic, or 0 for none. No call starts after it. */
+	bool takes_no_shortcuts;                      /* Each call loads its modules again. */
 	bool is_late;                                 /* A call has failed for that reason. */
 };
 struct policy_set *policy_set_new_preview(struct policy_preview *preview); /* borrows it */

@@ -46,10 +46,10 @@ struct policy_set {
 		struct str_map modules; /* of all files */
 	} lib;
 	struct policy_held versions[POLICY_KIND_COUNT][POLICY_SOURCE_COUNT];
-	struct bytecode_cache *codes;                 /* of these texts and their modules */
-	struct sandbox *sandbox;                      /* put back to new for each run; NULL before the first */
-	struct sandbox *placement_sandbox;            /* the same, with the placement library precompiled */
-	struct sandbox *preloaded[POLICY_KIND_COUNT]; /* the same, for a shipped policy whose modules have run */
+	struct bytecode_cache *codes;                   /* of these texts and their modules */
+	struct sandbox *sandbox;                        /* put back to new for each run; NULL before the first */
+	struct sandbox *precompiled[POLICY_KIND_COUNT]; /* the same, with the kind's part of the engine compiled */
+	struct sandbox *preloaded[POLICY_KIND_COUNT];   /* the same, for a shipped policy whose modules have run */
 	struct policy_stats stats[POLICY_KIND_COUNT];
 	size_t peak;                     /* bytes */
 	struct buf defaults;             /* of the active placement policy; see struct view_policy */
@@ -79,6 +79,8 @@ bool policy_validates_requests(enum policy_kind k);
 MUST_CHECK int policy_try_version(struct policy_set *ps, struct policy_held *v, const struct policy_call *call,
                                   struct sandbox_fault *fault);
 MUST_CHECK int policy_run_trial(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
+/* Like policy_run_trial, but it starts as fast as on a server, so its count of instructions says little. */
+MUST_CHECK int policy_run_previewed(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
 void policy_load_shipped(struct policy_set *ps, enum policy_kind k);
 /* Whoever writes a file that does not load shall hear of it before it is needed. */
 void policy_try_file(struct policy_set *ps, enum policy_kind k);

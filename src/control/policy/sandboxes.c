@@ -30,6 +30,8 @@ static const char *const rebalance_modules[] = {
 	"engine.backlog",
 	"engine.pacing",
 	"engine.topic_leaders",
+	"engine.hooks",
+	"engine.worklist",
 	"shipped.layout",
 	NULL,
 };
@@ -63,15 +65,26 @@ static LUA_JUMPS int preload_failover(lua_State *L)
 	return 0;
 }
 
-static LUA_JUMPS int precompile_placement(lua_State *L)
+static LUA_JUMPS void precompile(lua_State *L, const char *const *names)
 {
 	const struct sandbox_modules shipped = policy_modules_of(&(struct policy_text){ 0 });
-	for (const char *const *name = placement_modules; *name; name++) {
+	for (; *names; names++) {
 		struct str source;
-		if (!shipped.find(shipped.arg, str_of(*name), &source))
-			return luaL_error(L, "no module '%s'", *name);
-		sandbox_precompile(L, *name, source);
+		if (!shipped.find(shipped.arg, str_of(*names), &source))
+			luaL_error(L, "no module '%s'", *names);
+		sandbox_precompile(L, *names, source);
 	}
+}
+
+static LUA_JUMPS int precompile_placement(lua_State *L)
+{
+	precompile(L, placement_modules);
+	return 0;
+}
+
+static LUA_JUMPS int precompile_rebalance(lua_State *L)
+{
+	precompile(L, rebalance_modules);
 	return 0;
 }
 
@@ -82,14 +95,18 @@ struct sandbox *policy_choose_sandbox(struct policy_set *ps, enum policy_kind k,
 		[POLICY_REBALANCE] = preload_rebalance,
 		[POLICY_FAILOVER] = preload_failover,
 	};
+	static const lua_CFunction precompiles[POLICY_KIND_COUNT] = {
+		[POLICY_PLACEMENT] = precompile_placement,
+		[POLICY_REBALANCE] = precompile_rebalance,
+	};
 	struct sandbox **slot = &ps->sandbox;
 	lua_CFunction prepare = NULL;
 	if (v == &ps->versions[k][POLICY_SHIPPED] && preloads[k]) {
 		slot = &ps->preloaded[k];
 		prepare = preloads[k];
-	} else if (k == POLICY_PLACEMENT) {
-		slot = &ps->placement_sandbox;
-		prepare = precompile_placement;
+	} else if (precompiles[k]) {
+		slot = &ps->precompiled[k];
+		prepare = precompiles[k];
 	}
 	if (!*slot) {
 		const struct sandbox_modules modules = policy_modules_of(&(struct policy_text){ .lib = &v->lib });

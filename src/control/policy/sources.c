@@ -28,6 +28,7 @@ void policy_load_shipped(struct policy_set *ps, enum policy_kind k)
 {
 	struct policy_held *v = &ps->versions[k][POLICY_SHIPPED];
 	const struct str text = policy_shipped(k);
+	snprintf(v->chunk, sizeof(v->chunk), "%s.lua", policy_kind_name(k));
 	buf_put(&v->text, text.p ? text.p : "", text.len);
 	v->present = text.p != NULL;
 	v->engine = POLICY_ENGINE_CURRENT;

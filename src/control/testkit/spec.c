@@ -77,6 +77,7 @@ static int cluster_gc(lua_State *L)
 		unlink(c->path);
 	mem_free(c->path);
 	worklists_clear(&c->worklists);
+	survey_cache_clear(&c->surveys);
 	arena_fini(&c->arena);
 	arena_fini(&c->scratch);
 	arena_fini(&c->scope_arena);
@@ -98,6 +99,7 @@ struct spec_cluster *spec_push_cluster(lua_State *L)
 	}
 	lua_setmetatable(L, -2);
 	*box = mem_zalloc(sizeof(**box));
+	(*box)->surveys.is_exact = true;
 	return *box;
 }
 
@@ -241,6 +243,7 @@ void spec_open_view(lua_State *L, struct spec_cluster *c)
 	c->view.scratch = &c->scratch;
 	c->view.log = &c->log;
 	c->view.worklists = &c->worklists;
+	c->view.surveys = c->takes_no_shortcuts ? NULL : &c->surveys;
 	c->view.ages_from_records = true;
 	if (c->is_of_workers)
 		spec_show_workers(L, c);

@@ -10,6 +10,7 @@
 #include "control/testkit/spec_internal.h"
 #include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/redundancy.h"
 #include "fsm/serving/serving.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
@@ -48,26 +49,35 @@ static LUA_JUMPS void check_names(lua_State *L, const struct spec_cluster *c, co
 	lua_settop(L, STEP_TOP);
 }
 
-/* Those that live go on saying so, but for the silent. */
-static LUA_JUMPS void step_member(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, struct str id)
+/* For a member without a session, or a server with a broker beside it, the record itself is the heartbeat. */
+static LUA_JUMPS void add_join(lua_State *L, struct spec_cluster *c, const struct cluster_view *from, struct str id)
 {
 	struct str record;
 	struct member m;
+	if (fsm_get_member_record(from->txn, id, &record) != 0 ||
+	    record_read_json(&member_type, record, &c->step, &m, NULL, NULL) != 0)
+		luaL_error(L, "after: cannot decode member '%s'", id.p);
+	m.status = STR_LIT(MEMBER_ALIVE);
+	m.last_heartbeat = (int64_t)c->view.now_s;
+	spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
+}
+
+/* Those that live go on saying so, but for the silent. */
+static LUA_JUMPS void step_member(lua_State *L, struct spec_cluster *c, struct spec_cluster *from,
+                                  const struct fsm_member *m)
+{
+	const struct str id = m->id;
 	struct fsm_broker broker = { 0 };
-	if (fsm_get_member_record(from->view.txn, id, &record) != 0 ||
-	    fsm_get_broker(from->view.txn, id, &broker) != 0 ||
-	    record_read_json(&member_type, record, &c->arena, &m, NULL, NULL) != 0)
+	if (fsm_get_broker(from->view.txn, id, &broker) != 0)
 		luaL_error(L, "after: cannot decode member '%s'", id.p);
 	if (is_listed(L, "dead", id)) {
-		spec_add_dead(c, &from->view, m.id);
+		spec_add_dead(c, &from->view, id);
 		spec_end_entry(L, c);
-	} else if ((is_listed(L, "alive", id) || str_is(m.status, MEMBER_ALIVE)) && !is_listed(L, "silent", id)) {
-		m.status = STR_LIT(MEMBER_ALIVE);
-		m.last_heartbeat = (int64_t)c->view.now_s;
-		const struct cmd_broker_heartbeat beat = { m.id, m.last_heartbeat,
+	} else if ((m->alive || is_listed(L, "alive", id)) && !is_listed(L, "silent", id)) {
+		const struct cmd_broker_heartbeat beat = { id, (int64_t)c->view.now_s,
 			                                   spec_lease_ms(&from->view, broker.features) };
 		if (!fsm_broker_is_known(&broker) || broker.beside)
-			spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
+			add_join(L, c, &from->view, id);
 		const bool is_down = broker.beside && spec_stays_silent(L, c, id, is_listed(L, "alive", id));
 		/* After a crash, its next process registers. */
 		if (fsm_broker_is_known(&broker) && !is_down && !is_listed(L, "crashed", id))
@@ -76,7 +86,7 @@ static LUA_JUMPS void step_member(lua_State *L, struct spec_cluster *c, struct s
 	const bool drains = is_listed(L, "draining", id);
 	if (drains || is_listed(L, "staying", id))
 		spec_add_command(L, c, CMD_MEMBER_DRAINING,
-		                 &(struct cmd_member_draining){ .id = m.id, .draining = drains });
+		                 &(struct cmd_member_draining){ .id = id, .draining = drains });
 }
 
 /* In `after`, a silent member takes part in copies until the cluster has noticed its silence. */
@@ -111,10 +121,10 @@ static LUA_JUMPS void complete_moves(lua_State *L, const struct step *step)
 	int rc = fsm_count_moves(from->view.txn, &count);
 	if (rc == 0)
 		rc = fsm_moves_open(&it, from->view.txn, NULL);
-	all = arena_zalloc(&c->arena, ((size_t)count + 1) * sizeof(*all));
+	all = arena_zalloc(&c->step, ((size_t)count + 1) * sizeof(*all));
 	while (rc == 0 && n < count && (rc = fsm_place_next(&it, &at)) == 0) {
 		all[n] = at;
-		all[n++].topic = arena_str(&c->arena, at.topic);
+		all[n++].topic = arena_str(&c->step, at.topic);
 	}
 	fsm_place_close(&it);
 	for (size_t i = 0; i < n; i++) {
@@ -200,7 +210,7 @@ static LUA_JUMPS void complete_partition(lua_State *L, const struct step *step, 
 	spec_end_entry(L, c);
 }
 
-static LUA_JUMPS void complete_copies(lua_State *L, const struct step *step)
+static LUA_JUMPS void complete_every_partition(lua_State *L, const struct step *step)
 {
 	for (struct fsm_topic t = { .name = STR_LIT("") };;) {
 		const int rc = view_next_topic(&step->from->view, STR_LIT(""), t.name, &t);
@@ -211,6 +221,51 @@ static LUA_JUMPS void complete_copies(lua_State *L, const struct step *step)
 		for (uint32_t p = 0; t.replicated && p < t.partition_count; p++)
 			complete_partition(L, step, t.name, p);
 	}
+}
+
+static bool precedes(const struct fsm_place *a, const struct fsm_place *b)
+{
+	const int order = str_cmp(a->topic, b->topic);
+	return order < 0 || (order == 0 && a->partition < b->partition);
+}
+
+/* A partition with a replica that is not in sync has too few in sync, or else more replicas than its topic wants. */
+static int find_incomplete(const struct cluster_view *v, const struct fsm_place *after, struct fsm_place *out)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place surplus;
+	int rc = fsm_unsettled_open(&it, v->txn, 0, after);
+	if (rc == 0)
+		rc = fsm_place_next(&it, &surplus);
+	fsm_place_close(&it);
+	if (rc != 0 && rc != ERR_NOTFOUND)
+		return rc;
+	const bool has_surplus = rc == 0;
+	rc = fsm_health_next(v->txn, v->members, FSM_HEALTH_UNDER_REPLICATED, after, out);
+	if (has_surplus && (rc == ERR_NOTFOUND || (rc == 0 && precedes(&surplus, out)))) {
+		*out = surplus;
+		return 0;
+	}
+	return rc;
+}
+
+static LUA_JUMPS void complete_copies(lua_State *L, const struct step *step)
+{
+	const struct cluster_view *v = &step->from->view;
+	struct fsm_place at;
+	if (step->from->takes_no_shortcuts || !fsm_health_is_indexed(v->txn, FSM_HEALTH_UNDER_REPLICATED)) {
+		complete_every_partition(L, step);
+		return;
+	}
+	int rc = find_incomplete(v, NULL, &at);
+	while (rc == 0) {
+		const struct fsm_place last = { .topic = arena_str(&step->c->step, at.topic),
+			                        .partition = at.partition };
+		complete_partition(L, step, last.topic, last.partition);
+		rc = find_incomplete(v, &last, &at);
+	}
+	if (rc != ERR_NOTFOUND)
+		luaL_error(L, "the state could not be read");
 }
 
 /* Another server leads from now on. */
@@ -342,6 +397,9 @@ static LUA_JUMPS double advance_clock(lua_State *L, struct spec_cluster *c)
 	c->view.leader_for_s += seconds;
 	if (c->has_reporters)
 		c->view.reports_ms += (int64_t)(seconds * 1000);
+	/* The cache would miss a report that is valid again, or a partition's history that has expired. */
+	if (c->has_reporters && (seconds < 0 || c->view.reports_ms > FSM_REPORT_TTL_MS))
+		survey_cache_clear(&c->surveys);
 	return seconds;
 }
 
@@ -371,7 +429,7 @@ static LUA_JUMPS struct step take_step(lua_State *L, bool is_tick)
 		spec_renew_report(c, members->rows[i].id);
 	for (size_t i = 0; i < members->count; i++) {
 		const struct str id = members->rows[i].id;
-		step_member(L, c, s.from, id);
+		step_member(L, c, s.from, &members->rows[i]);
 		if (seconds > 0 && members->rows[i].alive && !is_listed(L, "silent", id))
 			spec_settle_ledger(c, id, seconds);
 		if (c->view.has_stated_stalls && is_listed(L, "alive", id))

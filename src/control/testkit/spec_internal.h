@@ -7,6 +7,7 @@
 #include "base/buf.h"
 #include "control/calls/allowed.h"
 #include "control/sandbox/sandbox.h"
+#include "control/view/survey.h"
 #include "control/view/view_load.h"
 #include "control/view/worklist.h"
 #include "fsm/fsm.h"
@@ -49,6 +50,7 @@ struct spec_cluster {
 	struct view_server servers[SPEC_SERVERS_MAX];
 	struct cluster_view view;
 	struct worklists worklists;
+	struct survey_cache surveys;
 	const struct cluster_view *origin; /* during c:with: the cluster that is changed */
 	bool ignore_unknown;               /* skip unknown fields and settings: a server wrote the description */
 	bool follows;                      /* from another: records may be there already */
@@ -58,6 +60,7 @@ struct spec_cluster {
 	bool is_of_workers;                /* Its members are workers, and its topics stateless. */
 	bool is_borrowed;                  /* fsm and view are a node's own: the cluster of now */
 	bool has_reporters;                /* c:report was called: reports age, and change only through it */
+	bool takes_no_shortcuts;           /* Everything is read and loaded again, for comparison in a test. */
 	struct buf registrations;          /* of struct spec_registration, while it is described */
 	struct spec_leader *leader;        /* NULL until the controllers run */
 	int64_t ahead;                     /* of the view's index is the store's */

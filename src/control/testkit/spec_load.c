@@ -38,24 +38,28 @@ static LUA_JUMPS int64_t read_count(lua_State *L, int table, const char *name, i
 }
 
 /* Returns false if the record has no such field. */
-static LUA_JUMPS bool parse_numbers(lua_State *L, struct spec_cluster *c, int record, const char *name,
-                                    struct fsm_stats *out)
+static LUA_JUMPS bool parse_numbers(lua_State *L, int record, const char *name, struct fsm_stats *out)
 {
 	if (lua_getfield(L, record, name) == LUA_TNIL)
 		return false;
 	if (!lua_istable(L, -1))
 		luaL_error(L, "%s must be a table of named numbers", name);
 	const int64_t age_s = read_count(L, -1, "age_s", 0);
-	spec_copy_table(L);
-	lua_pushnil(L);
-	lua_setfield(L, -2, "age_s");
-	buf_clear(&c->json);
-	lua_write_json(L, lua_gettop(L), &(struct json_writer){ .out = &c->json });
-	const char *fault = fsm_stats_parse((struct str){ (const char *)c->json.data, c->json.len }, out);
-	if (fault)
-		luaL_error(L, "%s %s", name, fault);
+	*out = (struct fsm_stats){ 0 };
+	for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
+		struct str key;
+		if (lua_type(L, -2) != LUA_TSTRING)
+			luaL_error(L, "%s must be an object of named numbers", name);
+		key.p = lua_tolstring(L, -2, &key.len);
+		if (str_is(key, "age_s"))
+			continue;
+		const double value = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : -1;
+		const char *fault = fsm_stats_add(out, key, value);
+		if (fault)
+			luaL_error(L, "%s %s", name, fault);
+	}
 	out->age_ms = age_s > FSM_STATS_TTL_MS / 1000 ? FSM_STATS_TTL_MS + 1 : age_s * 1000;
-	lua_pop(L, 2);
+	lua_pop(L, 1);
 	return true;
 }
 
@@ -75,8 +79,8 @@ static LUA_JUMPS void read_stats(lua_State *L, struct spec_cluster *c, int recor
                                  const struct view_partition *p)
 {
 	struct fsm_stats stats, means;
-	const bool has_stats = parse_numbers(L, c, record, "stats", &stats);
-	const bool has_means = parse_numbers(L, c, record, "smoothed", &means);
+	const bool has_stats = parse_numbers(L, record, "stats", &stats);
+	const bool has_means = parse_numbers(L, record, "smoothed", &means);
 	if (!has_stats)
 		stats = (struct fsm_stats){ 0 };
 	if (p)
@@ -101,7 +105,7 @@ static LUA_JUMPS void read_noise(lua_State *L, struct spec_cluster *c, int ledge
 {
 	const struct fsm_report_key key = fsm_member_key(FSM_REPORT_MEMBER_STATS, id);
 	struct fsm_stats stats, noise;
-	if (!parse_numbers(L, c, ledger, "noise", &noise) ||
+	if (!parse_numbers(L, ledger, "noise", &noise) ||
 	    !fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms))
 		return;
 	for (const struct fsm_stat *s = noise.items; s < noise.items + noise.count; s++) {
@@ -333,7 +337,7 @@ static LUA_JUMPS enum fsm_load_outcome store_report(lua_State *L, struct spec_cl
                                                     struct fsm_report_key key, const struct view_partition *p)
 {
 	struct fsm_stats stats;
-	if (!parse_numbers(L, c, record, "stats", &stats))
+	if (!parse_numbers(L, record, "stats", &stats))
 		return FSM_LOAD_DROPPED;
 	if (p)
 		fsm_load_set_reporter(&stats, p->owner.owner);
@@ -397,7 +401,7 @@ int spec_set_load(lua_State *L)
 	struct fsm_stats changes, stats;
 	const struct view_partition p = find_reported_partition(L, c, item);
 	const struct fsm_report_key key = view_partition_key(FSM_REPORT_PARTITION_STATS, &p);
-	if (!parse_numbers(L, c, item, "stats", &changes))
+	if (!parse_numbers(L, item, "stats", &changes))
 		return 0;
 	if (!fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms))
 		stats = (struct fsm_stats){ 0 };

@@ -41,6 +41,7 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	c->view.replica_changes_held_back = from->view.replica_changes_held_back;
 	worklists_copy(&c->worklists, &from->worklists);
 	c->has_reporters = from->has_reporters;
+	c->takes_no_shortcuts = from->takes_no_shortcuts;
 	c->view.has_stated_values = from->view.has_stated_values;
 	c->view.has_stated_losses = from->view.has_stated_losses;
 	c->view.has_stated_stalls = from->view.has_stated_stalls;

@@ -70,6 +70,7 @@ static LUA_JUMPS void read_policies(lua_State *L, struct spec_leader *leader)
 	spec_use_layout(L, lua_gettop(L), &view);
 	leader->placement = view.placement;
 	leader->layout = view.layout;
+	leader->policies.takes_no_shortcuts = leader->cluster->takes_no_shortcuts;
 	push_deadline(L, "ms");
 	leader->policies.deadline_ms = (uint64_t)lua_tointeger(L, -1);
 	lua_settop(L, AT_OPTIONS);
@@ -284,10 +285,20 @@ static LUA_JUMPS int is_broker_down(lua_State *L)
 	return 1;
 }
 
+/* controller.disable_shortcuts(cluster), in place. The clusters that follow from it take none either. */
+static LUA_JUMPS int disable_shortcuts(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, AT_CLUSTER);
+	c->takes_no_shortcuts = true;
+	c->view.surveys = NULL;
+	return 0;
+}
+
 static LUA_JUMPS int open_controller(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
 		{ "copy", spec_copy },
+		{ "disable_shortcuts", disable_shortcuts },
 		{ "dismiss_workers", dismiss_workers },
 		{ "has_lost_worker", has_lost_worker },
 		{ "has_recovery_hold", has_recovery_hold },

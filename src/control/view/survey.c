@@ -258,13 +258,18 @@ static uint64_t checks_due(const struct update *u)
 	return (uint64_t)u->view->reports_ms * buckets / (slower * SURVEY_LOAD_MS);
 }
 
+static bool must_be_exact(const struct survey_cache *c)
+{
+	return c->is_exact || c->totals.partitions <= SURVEY_EXACT_PARTITIONS;
+}
+
 /* Balancing without the first reports of a member would move partitions that its reports then move back. */
 static void follow_load(struct update *u)
 {
 	struct survey_cache *c = u->cache;
 	const uint64_t first_reports = fsm_reports_count_first(u->view->reports);
 	const uint64_t due = checks_due(u);
-	if (c->totals.partitions <= SURVEY_EXACT_PARTITIONS || due - c->checked >= c->bucket_count) {
+	if (must_be_exact(c) || due - c->checked >= c->bucket_count) {
 		c->checked = due - c->bucket_count;
 		c->first_reports = first_reports;
 	} else if (first_reports - c->first_reports > c->totals.partitions / NEW_REPORTS_DIVISOR) {
@@ -286,15 +291,28 @@ void survey_cache_clear(struct survey_cache *cache)
 	}
 	mem_free(cache->buckets);
 	mem_free(cache->totals.members);
-	*cache = (struct survey_cache){ .fsm = cache->fsm };
+	*cache = (struct survey_cache){ .fsm = cache->fsm, .is_exact = cache->is_exact };
+}
+
+static size_t count_buckets(uint64_t topics)
+{
+	size_t count = 1;
+	while (count * BUCKET_TOPICS < topics)
+		count *= 2;
+	return count;
+}
+
+/* The number of buckets decides where a sample starts. */
+static bool must_resize(const struct survey_cache *c, uint64_t topics)
+{
+	return c->is_exact ? c->bucket_count != count_buckets(topics) : topics > 4 * BUCKET_TOPICS * c->bucket_count;
 }
 
 static int rebuild(struct update *u, const struct survey_query *q, uint64_t topics)
 {
 	struct survey_cache *c = u->cache;
 	survey_cache_clear(c);
-	for (c->bucket_count = 1; c->bucket_count * BUCKET_TOPICS < topics;)
-		c->bucket_count *= 2;
+	c->bucket_count = count_buckets(topics);
 	c->buckets = mem_zalloc(c->bucket_count * sizeof(*c->buckets));
 	c->totals.members = mem_alloc((q->count + 1) * sizeof(*c->totals.members));
 	c->first_reports = fsm_reports_count_first(u->view->reports);
@@ -334,15 +352,14 @@ static int update_cache(struct update *u, const struct survey_query *q)
 	if (rc != 0)
 		return rc;
 	topics = u->view->scope ? u->view->scope->topics.count : topics;
-	if (!c->buckets || c->query_hash != query_hash || topics > 4 * BUCKET_TOPICS * c->bucket_count)
+	if (!c->buckets || c->query_hash != query_hash || must_resize(c, topics))
 		rc = rebuild(u, q, topics);
 	else
 		rc = follow(u, q, c->weights_hash != weights_hash);
 	c->query_hash = query_hash;
 	c->weights_hash = weights_hash;
 	const int64_t recount_ms = c->recounted_ms + RECOUNT_MS * (int64_t)(1 + c->topics / RECOUNT_TOPICS);
-	if (c->changes > 0 && (c->totals.partitions <= SURVEY_EXACT_PARTITIONS ||
-	                       c->changes * RECOUNT_FRACTION >= c->topics || now_ms >= recount_ms))
+	if (c->changes > 0 && (must_be_exact(c) || c->changes * RECOUNT_FRACTION >= c->topics || now_ms >= recount_ms))
 		recount(c, q->count, now_ms);
 	return rc;
 }

@@ -74,9 +74,11 @@ struct survey_result {
 	int64_t moved_at;
 };
 
-/* Zeroed when empty, except for `fsm`. It must see the states of one store, in order within each term. */
+/* Zeroed when empty, except for the first two fields. It must see the states of one store, in order within each term.
+ */
 struct survey_cache {
 	const struct fsm *fsm; /* whose list of changes it follows; NULL: each survey compares all topics */
+	bool is_exact;         /* At any size, the result is the same as without a cache. */
 	struct survey_bucket *buckets;
 	size_t bucket_count; /* a power of two */
 	uint64_t query_hash, weights_hash;

@@ -9,9 +9,8 @@
 #include "model/records.h"
 
 #define BUCKETS_MIN 16
-#define TOPIC_VERSIONS 4096   /* topics share them by hash */
-#define SWEEP_BUCKETS 4       /* per insert */
-#define OTHER_TTL_MS 86400000 /* long, because the last progress of a stalled move is still useful */
+#define TOPIC_VERSIONS 4096 /* topics share them by hash */
+#define SWEEP_BUCKETS 4     /* per insert */
 #define GOLDEN_RATIO UINT64_C(0x9e3779b97f4a7c15)
 
 struct report {
@@ -121,14 +120,14 @@ static bool is_expired(const struct report *e, int64_t now_ms)
 	const bool is_stats = e->key.kind == FSM_REPORT_MEMBER_STATS || e->key.kind == FSM_REPORT_PARTITION_STATS;
 	const bool is_updated_in_place =
 	    e->key.kind == FSM_REPORT_DISK || e->key.kind == FSM_REPORT_STALL || e->key.kind == FSM_REPORT_REFUSALS;
-	return !is_updated_in_place && now_ms - e->at_ms > (is_stats ? FSM_STATS_TTL_MS : OTHER_TTL_MS);
+	return !is_updated_in_place && now_ms - e->at_ms > (is_stats ? FSM_STATS_TTL_MS : FSM_REPORT_TTL_MS);
 }
 
 /* While there is space, a partition's expired statistics stay for fsm_load_last_size. */
 static bool is_obsolete(const struct fsm_reports *r, const struct report *e, int64_t now_ms)
 {
 	const bool is_kept = e->key.kind == FSM_REPORT_PARTITION_STATS && r->bytes < r->max_bytes / 2;
-	return is_kept ? now_ms - e->at_ms > OTHER_TTL_MS : is_expired(e, now_ms);
+	return is_kept ? now_ms - e->at_ms > FSM_REPORT_TTL_MS : is_expired(e, now_ms);
 }
 
 static void sweep_bucket(struct fsm_reports *r, int64_t now_ms)

@@ -10,6 +10,8 @@
 #include "fsm/topics/topics.h"
 
 #define FSM_REPORTS_BYTES (144u << 20) /* a server's limit */
+/* For all but statistics. It is long, because the last progress of a stalled move is still useful. */
+#define FSM_REPORT_TTL_MS 86400000
 
 enum fsm_report_kind {
 	FSM_REPORT_MEMBER_STATS,
@@ -112,6 +114,8 @@ struct fsm_stats {
 
 /* Parse a JSON object of named numbers. Returns NULL, or the rule that it breaks. */
 const char *fsm_stats_parse(struct str json, struct fsm_stats *out);
+/* Adds a number to statistics that began zeroed. Returns NULL, or the rule that it breaks. */
+const char *fsm_stats_add(struct fsm_stats *stats, struct str name, double value);
 struct fsm_stat *fsm_stats_find(struct fsm_stats *s, struct str name);
 bool fsm_stats_put(struct fsm_reports *r, struct fsm_report_key key, const struct fsm_stats *s, int64_t now_ms);
 bool fsm_stats_get(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *out, int64_t now_ms);

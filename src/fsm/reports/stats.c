@@ -18,14 +18,33 @@ static bool is_valid_name(struct str name)
 	return name.len > 0 && name.len <= FSM_STAT_NAME_MAX;
 }
 
-static bool read_value(struct json_reader *r, double *out)
+/* Returns -1, which no report may have, for anything but a number. */
+static double read_value(struct json_reader *r)
 {
 	char text[NUMBER_TEXT_MAX + 1] = "";
 	if (json_next(r) != JSON_NUMBER || r->token.len > NUMBER_TEXT_MAX)
-		return false;
+		return -1;
 	memcpy(text, r->token.p, r->token.len);
-	*out = strtod(text, NULL);
-	return *out >= 0 && *out <= VALUE_MAX;
+	return strtod(text, NULL);
+}
+
+const char *fsm_stats_add(struct fsm_stats *stats, struct str name, double value)
+{
+	if (stats->count == FSM_STATS_MAX)
+		return "must have at most 16 numbers";
+	if (!is_valid_name(name))
+		return "must have names of 1 to 32 characters of a-z 0-9 _ that start with a letter";
+	if (str_is(name, "age_s"))
+		return "must not have the reserved name age_s";
+	if (fsm_stats_find(stats, name))
+		return "must not repeat a name";
+	if (!(value >= 0 && value <= VALUE_MAX))
+		return "must have numbers from 0 to 1e19";
+	struct fsm_stat *s = &stats->items[stats->count++];
+	s->name_len = (uint8_t)name.len;
+	memcpy(s->name, name.p, name.len);
+	s->value = s->mean = value;
+	return NULL;
 }
 
 const char *fsm_stats_parse(struct str json, struct fsm_stats *out)
@@ -37,20 +56,10 @@ const char *fsm_stats_parse(struct str json, struct fsm_stats *out)
 	if (json_next(&r) != JSON_OBJECT)
 		return not_object;
 	while (json_next(&r) == JSON_KEY) {
-		if (out->count == FSM_STATS_MAX)
-			return "must have at most 16 numbers";
-		if (!is_valid_name(r.token))
-			return "must have names of 1 to 32 characters of a-z 0-9 _ that start with a letter";
-		if (str_is(r.token, "age_s"))
-			return "must not have the reserved name age_s";
-		if (fsm_stats_find(out, r.token))
-			return "must not repeat a name";
-		struct fsm_stat *s = &out->items[out->count++];
-		s->name_len = (uint8_t)r.token.len;
-		memcpy(s->name, r.token.p, r.token.len);
-		if (!read_value(&r, &s->value))
-			return "must have numbers from 0 to 1e19";
-		s->mean = s->value;
+		const struct str name = r.token;
+		const char *fault = fsm_stats_add(out, name, read_value(&r));
+		if (fault)
+			return fault;
 	}
 	return json_next(&r) == JSON_END ? NULL : not_object;
 }

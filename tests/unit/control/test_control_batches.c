@@ -45,7 +45,7 @@ static void describe_call(struct lane *lane, const char *topic, struct outcome *
 	buf_printf(&text, "; source %d; log: %s", (int)ps->answered[POLICY_PLACEMENT].source, buf_cstr(&lane->lv.log));
 	/* Under AddressSanitizer each run builds a new state, whose hash seed changes the count slightly. */
 	if (HEAP_POOLED)
-		buf_printf(&text, "; instructions %llu %llu", count_instructions(ps->placement_sandbox),
+		buf_printf(&text, "; instructions %llu %llu", count_instructions(ps->precompiled[POLICY_PLACEMENT]),
 		           count_instructions(ps->preloaded[POLICY_PLACEMENT]));
 	buf_clear(&lane->lv.log);
 	snprintf(out->text, sizeof(out->text), "%s", buf_cstr(&text));

@@ -44,7 +44,7 @@ TAGGED_SPECS := $(shell grep -l '#extended' $(CHECK_SPECS))
 # These specs compute for a third of their time or more, so fewer of them run at once. The longest come first.
 BUSY_SPECS := $(call cluster_specs,policy_folder policy_pipeline conformance layout connections users \
 	worker_python watch start topics arguments upgrade machine_failure crash simulate control snapshot contrib \
-	identity kafka_plans member_steps strong replication space tls compaction strike habits policy_tools scale)
+	identity kafka_rules kafka_plans member_steps strong replication space tls compaction strike habits policy_tools scale)
 WAITING_SPECS := $(filter-out $(BUSY_SPECS),$(CHECK_SPECS))
 # These start first, so that none of them runs alone at the end.
 LONG_SPECS := $(call cluster_specs,redis_routine docs disks worker_members recovery worker_command \

@@ -316,9 +316,11 @@ local function plan_for_kafka(call, fleet, scenario, candidates, texts)
   local plan, rest = try(kafka.begin, fleet.kafka, o, scenario, candidates, texts)
   fleet.state = plan:describe()
   local cluster, policies = prepare(fleet, candidates, texts, o["max-moves"], scenario.brokers ~= nil)
-  local r, final = run(policies, cluster, rest, {})
-  local failure = try(kafka.finish, plan, o, { report = r, final = final, candidates = candidates, overrides = texts },
-    { policies = policies, settings = spec.json((spec.describe(cluster, ""))).settings })
+  fleet.state = nil -- The description takes more memory than the cluster.
+  local result = { first = cluster, policies = policies, candidates = candidates, overrides = texts }
+  result.report, result.final = run(policies, cluster, rest, {})
+  local failure = try(kafka.finish, plan, o, result)
+  local r = result.report
   simulate_report.show(call, r, function() kafka.show_commands(plan, o, r) end)
   warn(warning_records.messages(advice.of_policies(policies)))
   kafka.show_warnings(r)

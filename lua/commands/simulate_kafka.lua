@@ -6,12 +6,14 @@ local client = require "veena.client"
 local doubts = require "veena.kafka.doubts"
 local json = require "veena.json"
 local literal = require "veena.literal"
+local new_model = require("veena.kafka.model").new
 local new_plan = require("veena.kafka.plan").new
 local output = require "veena.output"
 local plan_files = require "veena.kafka.plan_files"
 local read_request = require "veena.kafka.request"
 local rewrite_report = require "veena.kafka.report"
 local rule_guard = require "veena.kafka.rule_guard"
+local rule_scope = require "veena.kafka.rule_scope"
 local script = require "veena.kafka.script"
 local spec = require "veena.spec"
 local text = require "veena.kafka.text"
@@ -133,33 +135,40 @@ function kafka.begin(fleet, o, scenario, candidates, overrides)
   warn_about_topics(plan)
   return plan, { add = scenario.add, tags = scenario.tags, drain = plan.request.drained, wait_s = scenario.wait_s,
     passes = scenario.passes, brokers = scenario.brokers, mute = scenario.mute, run_s = scenario.run_s,
-    labels = scenario.labels, topic_labels = scenario.topic_labels }
+    labels = scenario.labels, topic_labels = scenario.topic_labels, skips_scores = true }
 end
 
 -- ---- after the simulation ----
 
+---@class veena.KafkaSimulation
+---@field report table
+---@field first table the cluster before the simulation
+---@field final? table the cluster after it
+---@field policies table<string, userdata> by kind
+---@field candidates table<string, veena.PolicyText> by kind
+---@field overrides table<string, table<string, string>> from --set, by kind
+
 ---@return veena.KafkaBatch[]
 local function divide(plan, o, run, result)
   local limits = { moves = o["batch-moves"] or BATCH_MOVES, bytes = o["batch-bytes"] or BATCH_BYTES }
-  local guard = rule_guard.NONE
-  if rule_guard.is_needed(result.candidates, result.overrides) then
-    guard = rule_guard.new(plan, run)
-  end
+  local guard = rule_guard.new(run, rule_scope.find(result.candidates, result.overrides))
   return batches.divide(plan.changes, limits, guard)
 end
 
 ---Completes the report, and writes the plan's files unless it has failed.
 ---@param plan veena.KafkaPlan
 ---@param o table
----@param result { report: table, final: table, candidates: table, overrides: table } the simulation's
----@param run veena.KafkaRun
+---@param result veena.KafkaSimulation
 ---@return string? failure why no file was written
-function kafka.finish(plan, o, result, run)
+function kafka.finish(plan, o, result)
   local report = result.report
   if report.state == "unknown_goal" then
     usage("%s", report.reason)
   end
   plan:read_result(result.final, report)
+  result.final = nil
+  collectgarbage() -- Free that cluster now. The collector does not see its size.
+  local run = { policies = result.policies, model = new_model(plan, result.first) }
   rewrite_report(report, plan, run)
   local failure = not report.converged and "the simulation did not converge"
     or o.strict and report.incomplete[1] and "the plan is incomplete (--strict)" or nil

@@ -26,12 +26,27 @@ local function find_first(ids, accepts)
   return nil
 end
 
+---@param p veena.KafkaPartition
+---@param is_up veena.IdSet
+---@return boolean
+local function is_unaffected(p, is_up)
+  for id in pairs(p.in_sync) do
+    if not is_up[id] or p.failed[id] then
+      return false
+    end
+  end
+  return p.in_sync[p.leader] == true
+end
+
 ---Returns the state of a partition once only the given brokers are up. Kafka elects the first replica that is in sync,
 ---then an eligible one, and any other only if the topic allows an unclean election. A lagging one stays out of sync.
 ---@param p veena.KafkaPartition
 ---@param is_up veena.IdSet
 ---@return veena.KafkaState
 function availability.with_brokers(p, is_up)
+  if is_unaffected(p, is_up) then
+    return p --[[@as veena.KafkaState]]
+  end
   local in_sync = {}
   if not p.leader then
     return { in_sync = in_sync }

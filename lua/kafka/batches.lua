@@ -17,7 +17,7 @@ local batches = {}
 ---@field find veena.FindViolation
 ---@field accept fun(batch: veena.KafkaChange[])
 
-local REFILLS_MAX = 8 -- Each attempt examines the whole cluster.
+local REFILLS_MAX = 8 -- Each attempt can examine the whole cluster.
 
 -- A broker that has no copy yet takes any one, so a partition that is over the limit by itself still moves.
 local function has_space(loads, id, copies, bytes, limits)

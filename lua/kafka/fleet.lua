@@ -14,13 +14,15 @@ local text = require "veena.kafka.text"
 ---@field id string
 ---@field tags table<string, string>
 ---@field is_down? boolean
----@field other_bytes? number the space that it uses beyond the listed partitions
+---@field bytes? number the space that it uses, and at least the size of its listed partitions
+---@field labels? table<string, string> from the scenario
 
 ---@class veena.KafkaTopic
 ---@field name string
 ---@field partitions veena.KafkaPartition[] by number
 ---@field replicas integer as many as its largest partition has
 ---@field settings veena.KafkaSettings
+---@field labels? table<string, string> from the scenario
 
 ---@class veena.KafkaFleet
 ---@field brokers veena.KafkaBroker[]
@@ -86,25 +88,27 @@ local function warn_about_down_leaders(name, rows, brokers)
 end
 
 local function group_by_topic(name, rows, is_broker)
-  local topics, by_name, is_listed = {}, {}, {}
+  local topics, by_name, numbers_of, is_valid = {}, {}, {}, {}
   for _, row in ipairs(rows) do
-    local partition = row.topic .. "/" .. row.partition
-    local problem = holders.validate(row.replicas, is_broker)
-    if #row.topic > TOPIC_NAME_MAX or not row.topic:find("^[%w._-]+$") then
-      fail(name, "the topic '%.80s' must have a name of 1 to %d letters, digits, dots, dashes or underscores",
-        row.topic, TOPIC_NAME_MAX)
-    elseif problem then
-      fail(name, "%s: %s", partition, problem)
-    elseif is_listed[partition] then
-      fail(name, "%s is listed twice", partition)
-    end
-    is_listed[partition] = true
     local topic = by_name[row.topic]
     if not topic then
+      if #row.topic > TOPIC_NAME_MAX or not row.topic:find("^[%w._-]+$") then
+        fail(name, "the topic '%.80s' must have a name of 1 to %d letters, digits, dots, dashes or underscores",
+          row.topic, TOPIC_NAME_MAX)
+      end
       topic = { name = row.topic, partitions = {}, replicas = 1, settings = row.settings }
       by_name[row.topic] = topic
+      numbers_of[topic] = {}
       table.insert(topics, topic)
     end
+    local problem = not is_valid[row.replicas] and holders.validate(row.replicas, is_broker) -- Rows share their lists.
+    if problem then
+      fail(name, "%s: %s", text.name_of(row), problem)
+    elseif numbers_of[topic][row.partition] then
+      fail(name, "%s is listed twice", text.name_of(row))
+    end
+    is_valid[row.replicas] = true
+    numbers_of[topic][row.partition] = true
     topic.replicas = math.max(topic.replicas, #row.replicas)
     table.insert(topic.partitions, row)
   end
@@ -172,7 +176,7 @@ local function add_sizes(name, fleet)
   fleet.disks = sizes.brokers
   for _, broker in ipairs(brokers) do
     local disks = sizes.brokers[broker.id] or { bytes = 0 }
-    broker.other_bytes = math.max(0, disks.bytes - (assigned[broker.id] or 0))
+    broker.bytes = math.max(disks.bytes, assigned[broker.id] or 0)
   end
   if unsized[1] then
     warn(name, "%d of %d partitions have no size, such as %s/%d", #unsized, #rows, unsized[1].topic,

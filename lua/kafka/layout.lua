@@ -1,41 +1,92 @@
 -- Describe a Kafka cluster for veena.cluster. The preferred leaders lead, because they are what a plan can balance.
 
-local holders = require "veena.holders"
-
 local layout = {}
 
+---A state of the cluster, as its difference from the files.
 ---@class veena.KafkaLayout
----@field replicas_of fun(p: veena.KafkaPartition): string[]
----@field count_of fun(topic: veena.KafkaTopic): integer its number of replicas
+---@field brokers veena.KafkaBroker[]
 ---@field describe_broker fun(broker: veena.KafkaBroker): table the member's state
----@field is_pinned? fun(p: veena.KafkaPartition): boolean
+---@field replicas table<veena.KafkaPartition, string[]> those that differ from the files
+---@field counts? table<string, integer> by topic; without them, a topic has as many replicas as its largest partition
+---@field is_pinned? table<veena.KafkaPartition, boolean>
+
+local NONE = {}
+
+---@param topic veena.KafkaTopic
+---@param view veena.KafkaLayout
+---@return integer
+function layout.count_replicas(topic, view)
+  if view.counts then
+    return view.counts[topic.name] or topic.replicas
+  end
+  local count = 1
+  for _, p in ipairs(topic.partitions) do
+    count = math.max(count, #(view.replicas[p] or p.replicas))
+  end
+  return count
+end
+
+---@param topic veena.KafkaTopic
+---@param count integer its number of replicas
+---@return integer
+function layout.minimum(topic, count)
+  return math.min(topic.settings.min_in_sync or 1, count)
+end
 
 ---@param fleet veena.KafkaFleet
----@param brokers veena.KafkaBroker[]
----@param given veena.KafkaLayout
----@return table description for veena.cluster
-function layout.describe(fleet, brokers, given)
-  local state, bytes = { members = {}, topics = {}, assignments = {}, settings = {} }, {}
-  for _, topic in ipairs(fleet.topics) do
-    local count = given.count_of(topic)
-    local minimum = math.min(topic.settings.min_in_sync or 1, count)
-    table.insert(state.topics, { name = topic.name, partitions = #topic.partitions, replicas = count,
-      min_in_sync = minimum > 1 and minimum or nil })
-    for _, p in ipairs(topic.partitions) do
-      local ids = given.replicas_of(p)
-      local a = holders.assignment(topic.name, p.index, ids, count > 1)
-      a.stats, a.pinned = p.bytes and { bytes = p.bytes }, given.is_pinned and given.is_pinned(p) or nil
-      table.insert(state.assignments, a)
-      for _, id in ipairs(ids) do
-        bytes[id] = (bytes[id] or 0) + (p.bytes or 0)
-      end
+---@param view veena.KafkaLayout
+---@return table[] members for veena.cluster
+function layout.describe_members(fleet, view)
+  local gained = {}
+  for p, ids in pairs(view.replicas) do
+    for _, id in ipairs(p.replicas) do
+      gained[id] = (gained[id] or 0) - (p.bytes or 0)
+    end
+    for _, id in ipairs(ids) do
+      gained[id] = (gained[id] or 0) + (p.bytes or 0)
     end
   end
-  for i, broker in ipairs(brokers) do
-    local member = given.describe_broker(broker)
-    member.id, member.kind, member.tags = broker.id, "broker", broker.tags
-    member.stats = fleet.has_sizes and { bytes = (broker.other_bytes or 0) + (bytes[broker.id] or 0) } or nil
-    state.members[i] = member
+  local members = {}
+  for i, broker in ipairs(view.brokers) do
+    local member = view.describe_broker(broker)
+    member.id = broker.id
+    member.kind = "broker"
+    member.tags = broker.tags
+    member.labels = broker.labels
+    if fleet.has_sizes then
+      member.stats = { bytes = math.max(0, (broker.bytes or 0) + (gained[broker.id] or 0)) }
+    end
+    members[i] = member
+  end
+  return members
+end
+
+---@param fleet veena.KafkaFleet
+---@param view veena.KafkaLayout
+---@param topics? veena.KafkaTopic[] only these
+---@return table description for veena.cluster
+function layout.describe(fleet, view, topics)
+  local state = { members = layout.describe_members(fleet, view), topics = {}, assignments = {}, settings = {} }
+  local assignments = state.assignments
+  local is_pinned = view.is_pinned or NONE
+  for i, topic in ipairs(topics or fleet.topics) do
+    local count = layout.count_replicas(topic, view)
+    local minimum = layout.minimum(topic, count)
+    state.topics[i] = { name = topic.name, partitions = #topic.partitions, replicas = count, labels = topic.labels }
+    if minimum > 1 then
+      state.topics[i].min_in_sync = minimum
+    end
+    for _, p in ipairs(topic.partitions) do
+      local ids = view.replicas[p] or p.replicas
+      local a = { topic = topic.name, partition = p.index, owner_id = ids[1], pinned = is_pinned[p] }
+      if count > 1 then
+        a.replicas = ids
+      end
+      if p.bytes then
+        a.stats = { bytes = p.bytes }
+      end
+      assignments[#assignments + 1] = a
+    end
   end
   return state
 end

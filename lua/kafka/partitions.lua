@@ -33,6 +33,20 @@ local NONE = {}
 local IS_KNOWN_COLUMN = { Topic = true, TopicId = true, Partition = true, Leader = true, Replicas = true, Isr = true,
   Elr = true, LastKnownElr = true, Observers = true, Offline = true, AddingReplicas = true, RemovingReplicas = true }
 
+-- Matches an anchored pattern from the first place at which `start` is followed by the rest of it. A plain search is
+-- many times as fast as trying the pattern at each byte of a large file.
+local function search(content, start, pattern)
+  local at = content:find(start, 1, true)
+  while at do
+    local found = content:match(pattern, at)
+    if found then
+      return found
+    end
+    at = content:find(start, at + 1, true)
+  end
+  return nil
+end
+
 local function assume_healthy(row)
   row.is_assumed, row.leader, row.in_sync = true, row.replicas[1], {}
   for _, id in ipairs(row.replicas) do
@@ -86,39 +100,44 @@ local function read_columns(line)
   return columns
 end
 
-local function read_id_set(value)
-  if not value or not value:find("%d") then
+---@param value string?
+---@param known table<string, veena.IdSet> the sets of earlier lines, by their text
+---@return veena.IdSet
+local function read_id_set(value, known)
+  if not value then
     return NONE
+  elseif not known[value] then
+    known[value] = {}
+    for id in value:gmatch("%d+") do
+      known[value][id] = true
+    end
   end
-  local set = {}
-  for id in value:gmatch("%d+") do
-    set[id] = true
-  end
-  return set
+  return known[value]
 end
 
--- During a reassignment, `Replicas` has both the old and the new ones. The partition is read as it will be.
-local function read_described_partition(columns, number)
-  local partition = math.tointeger(tonumber((columns.Partition or ""):match("^%d+$") or ""))
-  local replicas = (columns.Replicas or ""):match("^%d[%d,; ]*")
-  if not ((columns.Topic or ""):find("^%S+$") and partition and replicas) then
-    text.fail(number, "expected `Topic:`, `Partition:` and `Replicas:` on one line")
-  end
-  local row = { topic = columns.Topic, partition = partition, replicas = {}, in_sync = read_id_set(columns.Isr),
-    leader = (columns.Leader or ""):match("^%d+"), eligible = read_id_set(columns.Elr),
-    observers = read_id_set(columns.Observers), failed = read_id_set(columns.Offline),
-    adding = read_id_set(columns.AddingReplicas) }
-  local is_leaving = read_id_set(columns.RemovingReplicas)
-  row.is_reassigning = next(is_leaving) ~= nil or next(row.adding) ~= nil
+local function fail_line(number)
+  text.fail(number, "expected `Topic:`, `Partition:` and `Replicas:` on one line")
+end
+
+-- Returns the fields of a partition, except its name. During a reassignment, `Replicas` has both the old and the new
+-- ones. The partition is read as it will be.
+local function read_state(columns, number, sets)
+  local replicas = (columns.Replicas or ""):match("^%d[%d,; ]*") or fail_line(number)
+  local state = { replicas = {}, in_sync = read_id_set(columns.Isr, sets),
+    leader = (columns.Leader or ""):match("^%d+"), eligible = read_id_set(columns.Elr, sets),
+    observers = read_id_set(columns.Observers, sets), failed = read_id_set(columns.Offline, sets),
+    adding = read_id_set(columns.AddingReplicas, sets) }
+  local is_leaving = read_id_set(columns.RemovingReplicas, sets)
+  state.is_reassigning = next(is_leaving) ~= nil or next(state.adding) ~= nil
   for id in replicas:gmatch("%d+") do
     if not is_leaving[id] then
-      table.insert(row.replicas, id)
+      table.insert(state.replicas, id)
     end
   end
   if not (columns.Leader and columns.Isr) then
-    assume_healthy(row)
+    assume_healthy(state)
   end
-  return row
+  return state
 end
 
 -- `names` is a list, and has the first topic of each name under that name.
@@ -156,10 +175,50 @@ local function warn_about_gaps(rows, headings, warn)
   end
 end
 
+-- Returns a partition's topic and number, and a text with its other columns.
+local function split_name(line, number)
+  local topic, digits, rest = line:match("^%s*Topic: ([%w._-]+)%s+Partition: (%d+)%s+(%a+: .*)")
+  if not topic then -- The line has a prefix, or its columns have another order.
+    local columns = read_columns(line)
+    topic = (columns.Topic or ""):match("^%S+$")
+    digits = (columns.Partition or ""):match("^%d+$")
+    rest = line
+  end
+  local partition = math.tointeger(tonumber(digits or ""))
+  if not (topic and partition) then
+    fail_line(number)
+  end
+  return topic, partition, rest
+end
+
+-- Many partitions of a large cluster have the same replicas in the same state. That state is read once, and they
+-- inherit its fields, which saves most of the time and memory. So no caller may change a partition's lists or sets.
+local function new_line_reader(unknown_columns)
+  local metatables = {}
+  local sets = {}
+  return function(line, number)
+    local topic, partition, rest = split_name(line, number)
+    if not metatables[rest] then
+      local columns = read_columns(rest)
+      metatables[rest] = { __index = read_state(columns, number, sets) }
+      for name in pairs(columns) do
+        if not IS_KNOWN_COLUMN[name] then
+          note_unknown(unknown_columns, name, topic)
+        end
+      end
+    end
+    return setmetatable({ topic = topic, partition = partition }, metatables[rest])
+  end
+end
+
 local function read_description(content, warn)
   local rows, headings, settings, unknown_columns, unknown_settings = {}, {}, {}, {}, {}
+  local read_line = new_line_reader(unknown_columns)
   for number, line in ipairs(text.lines(content)) do
-    local topic, count = line:match("^%s*Topic:%s*(%S+)%s.-PartitionCount:%s*(%d+)")
+    local topic, count
+    if line:find("PartitionCount:", 1, true) then
+      topic, count = line:match("^%s*Topic:%s*(%S+)%s.-PartitionCount:%s*(%d+)")
+    end
     if topic then -- A heading may be long, because a throttle lists replicas in a setting.
       local unknown
       settings[topic], unknown = read_settings(line:match("Configs:(.*)") or "", number)
@@ -171,13 +230,7 @@ local function read_description(content, warn)
       if #line > LINE_MAX then
         text.fail(number, "the line is longer than %d bytes", LINE_MAX)
       end
-      local columns = read_columns(line)
-      table.insert(rows, read_described_partition(columns, number))
-      for name in pairs(columns) do
-        if not IS_KNOWN_COLUMN[name] then
-          note_unknown(unknown_columns, name, columns.Topic)
-        end
-      end
+      rows[#rows + 1] = read_line(line, number)
     end
   end
   if #rows == 0 then
@@ -189,7 +242,7 @@ local function read_description(content, warn)
   warn_about_gaps(rows, headings, warn)
   warn_about_unknown(unknown_columns, "column", warn)
   warn_about_unknown(unknown_settings, "setting", warn)
-  if content:find("ing Replicas:[ \t]*%d") then
+  if search(content, "ing Replicas:", "^ing Replicas:[ \t]*%d") then
     warn("a reassignment is in progress; the simulation starts from its result")
   end
   return rows, headings
@@ -201,10 +254,11 @@ end
 ---@return veena.KafkaHeading[]? headings
 return function(content, warn)
   -- `kafka-reassign-partitions --generate` prints the current assignment below a heading, and then a proposal.
-  local document = json.decode(content:match("Current partition replica assignment%s+({[^\n]*)") or content)
+  local current = search(content, "Current partition", "^Current partition replica assignment%s+({[^\n]*)")
+  local document = json.decode(current or content)
   if type(document) == "table" and not document.kind then
     return read_json(document)
-  elseif ("\n" .. content):find("[\r\n][ \t]*Topic:") then
+  elseif content:find("Topic:", 1, true) and ("\n" .. content):find("[\r\n][ \t]*Topic:") then
     return read_description(content, warn)
   end
   return nil

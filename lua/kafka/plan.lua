@@ -4,6 +4,7 @@
 -- so that no failover changes the preferred leaders.
 
 local availability = require "veena.kafka.availability"
+local controller = require "veena.spec.controller"
 local holders = require "veena.holders"
 local layout = require "veena.kafka.layout"
 local text = require "veena.kafka.text"
@@ -29,6 +30,7 @@ local set_of = text.set_of
 ---@field was_up veena.IdSet in the files
 ---@field is_up veena.IdSet after the requested failures
 ---@field states table<veena.KafkaPartition, veena.KafkaState> after the requested failures
+---@field prepared table<veena.KafkaPartition, string[]> the simulation's first replicas, if it trims or pins them
 ---@field changes veena.KafkaChange[] in the order of the simulation
 ---@field change_of table<veena.KafkaPartition, veena.KafkaChange>
 ---@field withheld { partition: veena.KafkaPartition, reason: string }[] changes that Kafka could not make safely
@@ -52,7 +54,8 @@ end
 ---@return veena.KafkaPlan
 function plan.new(fleet, request)
   local self = setmetatable({ fleet = fleet, request = request, brokers = table.move(fleet.brokers, 1, #fleet.brokers,
-    1, {}), rack_of = {}, was_up = {}, is_up = {}, states = {}, changes = {}, change_of = {}, withheld = {} }, Plan)
+    1, {}), rack_of = {}, was_up = {}, is_up = {}, states = {}, changes = {}, change_of = {}, withheld = {},
+    prepared = {} }, Plan)
   local has_failed, has_stopped = set_of(request.failed), set_of(request.stopped)
   for _, broker in ipairs(fleet.brokers) do
     self.rack_of[broker.id] = broker.tags.rack
@@ -94,7 +97,10 @@ end
 -- not. It would then drop a drained replica whatever its rack, and it cannot reduce a partition to one replica, so both
 -- are decided here too.
 local function trim(self, p)
-  local ids, wanted, in_sync = p.replicas, self.request.counts[p.topic] or math.huge, self.states[p].in_sync
+  local ids, wanted, in_sync = p.replicas, self.request.counts[p.topic], self.states[p].in_sync
+  if not wanted or #ids <= wanted then
+    return ids
+  end
   local function drop(should_go)
     for i = #ids, 1, -1 do
       if #ids > wanted and should_go(ids[i]) then
@@ -105,33 +111,41 @@ local function trim(self, p)
   local function is_spare(id)
     return self:count_racks(without(ids, { [id] = true })) >= math.min(wanted, self:count_racks(ids))
   end
-  if #ids > wanted then
-    drop(function(id) return not in_sync[id] and is_spare(id) end)
-    drop(function(id) return not in_sync[id] end)
-    drop(function(id) return self.request.is_drained[id] and is_spare(id) end)
-    drop(function(id) return (wanted == 1 or #without(ids, self.request.is_drained) < #ids) and is_spare(id) end)
-  end
+  drop(function(id) return not in_sync[id] and is_spare(id) end)
+  drop(function(id) return not in_sync[id] end)
+  drop(function(id) return self.request.is_drained[id] and is_spare(id) end)
+  drop(function(id) return (wanted == 1 or #without(ids, self.request.is_drained) < #ids) and is_spare(id) end)
   return ids
 end
 
 -- Such a partition changes only for a drain or a new number of replicas. Kafka refuses to keep a replica on a broker
 -- that is down, and balance is not worth more work for a partition that is already behind.
-local function is_degraded(self, p)
-  for _, id in ipairs(trim(self, p)) do
-    if not (self.states[p].in_sync[id] or self.request.is_drained[id]) or p.observers[id] then
+local function is_degraded(self, p, ids)
+  local state = self.states[p]
+  for _, id in ipairs(ids) do
+    if not (state.in_sync[id] or self.request.is_drained[id]) or p.observers[id] then
       return true
     end
   end
-  return not self.states[p].leader
+  return not state.leader
 end
 
 ---@return table description for veena.cluster
 function Plan:describe()
-  return layout.describe(self.fleet, self.brokers, {
-    replicas_of = function(p) return trim(self, p) end,
-    count_of = function(topic) return self:wanted_count(topic) end,
+  local is_pinned = {}
+  for _, p in ipairs(self.fleet.partitions) do
+    local ids = trim(self, p)
+    is_pinned[p] = is_degraded(self, p, ids) or nil
+    if is_pinned[p] or ids ~= p.replicas then
+      self.prepared[p] = ids
+    end
+  end
+  return layout.describe(self.fleet, {
+    brokers = self.brokers,
     describe_broker = function(broker) return { placeable = self.is_up[broker.id] == true } end,
-    is_pinned = function(p) return is_degraded(self, p) end,
+    replicas = self.prepared,
+    counts = self.request.counts,
+    is_pinned = is_pinned,
   })
 end
 
@@ -229,6 +243,36 @@ local function find_objection(self, change)
   return nil
 end
 
+---The labels of a scenario hold for every layout of the plan.
+---@param final table cluster
+local function read_labels(self, final)
+  for _, broker in ipairs(self.brokers) do
+    broker.labels = final:member(broker.id).labels
+  end
+  for _, topic in ipairs(self.fleet.topics) do
+    local labels = final:topic(topic.name).labels
+    if next(labels) then
+      topic.labels = labels
+    end
+  end
+end
+
+---@param p veena.KafkaPartition
+---@param ids string[] its replicas after the simulation
+---@param simulated table[] its moves
+---@param move_count integer that of the whole simulation
+local function add_change(self, p, ids, simulated, move_count)
+  local change = new_change(self, p, ids, simulated)
+  local objection = change and find_objection(self, change)
+  if objection then
+    table.insert(self.withheld, { partition = p, reason = objection })
+  elseif change then
+    self.change_of[p] = change
+    change.order = math.min(change.order, move_count + #self.changes + 1)
+    table.insert(self.changes, change)
+  end
+end
+
 ---Reads the changes from the simulation's result.
 ---@param final table cluster
 ---@param report table
@@ -237,48 +281,43 @@ function Plan:read_result(final, report)
     table.insert(self.brokers, { id = id, tags = final:member(id).tags })
     self.rack_of[id], self.is_up[id] = final:member(id).tags.rack, true
   end
+  read_labels(self, final)
   local moves = group_moves(report.moves)
   for _, topic in ipairs(self.fleet.topics) do
-    for _, a in ipairs(final:assignments(topic.name)) do
-      local p, ids = topic.partitions[a.partition + 1], holders.of(a)
-      local change = table.concat(ids, " ") ~= table.concat(p.replicas, " ")
-        and new_change(self, p, ids, moves[a.topic .. "/" .. a.partition] or {})
-      local objection = change and find_objection(self, change)
-      if objection then
-        table.insert(self.withheld, { partition = p, reason = objection })
-      elseif change then
-        self.change_of[p] = change
-        change.order = math.min(change.order, #report.moves + #self.changes + 1)
-        table.insert(self.changes, change)
+    for i, listed in ipairs(controller.list_holders(final, topic.name)) do
+      local p = topic.partitions[i]
+      local former = table.concat(p.replicas, " ")
+      -- The list also names the target of a move that has not finished, so it only shows where to look.
+      local ids = listed ~= former and holders.of(final:assignment(topic.name, p.index))
+      if ids and table.concat(ids, " ") ~= former then
+        add_change(self, p, ids, moves[topic.name .. "/" .. p.index] or {}, #report.moves)
       end
     end
   end
   table.sort(self.changes, function(a, b) return a.order < b.order end)
 end
 
----Describes the cluster with some of the changes made.
----@param change_of table<veena.KafkaPartition, veena.KafkaChange>
+---Returns the layout with some of the changes made.
+---@param changes veena.KafkaChange[]
 ---@param is_up veena.IdSet
 ---@param is_final? boolean the drains have begun, and the new brokers have joined
----@return table description for veena.cluster
-function Plan:describe_result(change_of, is_up, is_final)
-  local function replicas_of(p)
-    return (change_of[p] or p).replicas
+---@return veena.KafkaLayout
+function Plan:layout_with(changes, is_up, is_final)
+  local view = { brokers = self.fleet.brokers, replicas = {} }
+  if is_final then
+    view.brokers = self.brokers
   end
-  return layout.describe(self.fleet, is_final and self.brokers or self.fleet.brokers, {
-    replicas_of = replicas_of,
-    count_of = function(topic)
-      local count = 1
-      for _, p in ipairs(topic.partitions) do
-        count = math.max(count, #replicas_of(p))
-      end
-      return count
-    end,
-    describe_broker = function(broker)
-      return { status = is_up[broker.id] and "alive" or "dead",
-        draining = is_final and self.request.is_drained[broker.id] }
-    end,
-  })
+  for _, change in ipairs(changes) do
+    view.replicas[change.partition] = change.replicas
+  end
+  function view.describe_broker(broker)
+    local member = { status = "dead", draining = is_final and self.request.is_drained[broker.id] }
+    if is_up[broker.id] then
+      member.status = "alive"
+    end
+    return member
+  end
+  return view
 end
 
 return plan

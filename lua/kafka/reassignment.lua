@@ -1,6 +1,6 @@
 -- Write changes as a file for `kafka-reassign-partitions`.
 
-local format = require "veena.dump.format"
+local json = require "veena.json"
 local text = require "veena.kafka.text"
 
 local reassignment = {}
@@ -17,19 +17,39 @@ function reassignment.number_brokers(brokers)
   return numbers
 end
 
-local function encode_partition(p, change, numbers)
-  local shape, replicas, observers, dirs, old_dirs = change or p, {}, {}, {}, {}
+-- Each replica that stays keeps its directory.
+local function encode_log_dirs(p, ids)
+  local old_dirs = {}
+  local dirs = {}
   for k, id in ipairs(p.replicas) do
     old_dirs[id] = text.is_list(p.log_dirs) and p.log_dirs[k]
   end
+  for k, id in ipairs(ids) do
+    dirs[k] = old_dirs[id] or "any"
+  end
+  return ('"log_dirs":%s,'):format(json.encode_sorted(dirs))
+end
+
+-- The reader has checked that a topic's name has no character that JSON escapes.
+local function encode_partition(p, change, numbers)
+  local shape = change or p
+  local replicas = {}
+  local observers = {}
   for k, id in ipairs(shape.replicas) do
-    replicas[k], dirs[k] = numbers[id], old_dirs[id] or "any"
+    replicas[k] = numbers[id]
     if shape.observers[id] then
       table.insert(observers, numbers[id])
     end
   end
-  return format.encode{ topic = p.topic, partition = p.partition, replicas = replicas,
-    observers = observers[1] and observers, log_dirs = p.log_dirs and dirs }
+  local optional = ""
+  if p.log_dirs then
+    optional = encode_log_dirs(p, shape.replicas)
+  end
+  if observers[1] then
+    optional = ('%s"observers":[%s],'):format(optional, table.concat(observers, ","))
+  end
+  return ('{%s"partition":%d,"replicas":[%s],"topic":"%s"}'):format(optional, p.partition, table.concat(replicas, ","),
+    p.topic)
 end
 
 ---@param plan veena.KafkaPlan

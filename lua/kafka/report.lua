@@ -34,10 +34,8 @@ local function add_availability(score, plan, change_of, state_of)
   score.offline, score.below_min_in_sync = #score.offline_partitions, #score.below_min_in_sync_partitions
 end
 
-local function score_layout(plan, run, change_of, is_up, is_final)
-  local description = plan:describe_result(change_of, is_up, is_final)
-  description.settings = run.settings
-  local cluster, restore = spec.cluster(description), layout.name_restorer(plan.fleet)
+local function score_layout(plan, run, view)
+  local cluster, restore = run.model:show(view), layout.name_restorer(plan.fleet)
   local score = spec.score(cluster)
   score.violations = spec.audit(run.policies, cluster)
   for _, violation in ipairs(score.violations) do
@@ -47,7 +45,7 @@ local function score_layout(plan, run, change_of, is_up, is_final)
 end
 
 local function score_without_changes(plan, run, is_up)
-  local score = score_layout(plan, run, {}, is_up)
+  local score = score_layout(plan, run, plan:layout_with({}, is_up))
   add_availability(score, plan, {}, function(p) return availability.with_brokers(p, is_up) end)
   return score
 end
@@ -101,7 +99,7 @@ end
 
 ---@class veena.KafkaRun
 ---@field policies table<string, userdata> by kind
----@field settings table for veena.cluster
+---@field model veena.KafkaModel
 
 ---@param report table it is changed in place
 ---@param plan veena.KafkaPlan
@@ -112,7 +110,7 @@ return function(report, plan, run)
   translate_outcome(report, plan)
   report.before = score_without_changes(plan, run, plan.was_up)
   report.during = request.restarted[1] and score_restart(plan, run)
-  report.after = score_layout(plan, run, plan.change_of, plan.is_up, true)
+  report.after = score_layout(plan, run, plan:layout_with(plan.changes, plan.is_up, true))
   add_availability(report.after, plan, plan.change_of, function(p) return final_state(plan, p) end)
   count_changes(report, plan)
   report.incomplete = gaps.list(report, plan)

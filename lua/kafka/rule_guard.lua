@@ -3,59 +3,44 @@
 -- A rule may concern several partitions, as a limit on the replicas of one broker does. A part of a plan can then break
 -- it, although the whole plan does not.
 
+local maps = require "veena.spec.maps"
 local progress = require "veena.progress"
 local spec = require "veena.spec"
 
 local rule_guard = {}
 
--- A layout needs one of these to learn anything about other partitions than the one that it is asked about.
-local SHARED_STATE = { "[.:]count", "[.:]leads", ":partition", "%.cluster", "%.replicas", "%.singles", "%.load",
-  "%.bytes", "%.stats", "%.brokers", "%.eligible", "%.members", "%.by_id", "together", "suspects", "prepare", "rules%.",
-  "max_per_broker", "keep_apart", '%[%s*["\']%a' }
+---The partitions that break one rule.
+---@class veena.KafkaViolation
+---@field count integer
+---@field listed integer how many of them are known by name
+---@field partitions table<string, boolean> those names, with the simulation's numbers
 
----For rules that concern one partition at a time. Each partition changes once, so no batch can break those.
----@type veena.RuleGuard
-rule_guard.NONE = { find = function() end, accept = function() end }
+---@type veena.KafkaViolation
+local UNBROKEN = { count = 0, listed = 0, partitions = {} }
 
-local function reads_shared_state(source)
-  for _, pattern in ipairs(SHARED_STATE) do
-    if source:find(pattern) then
-      return true
-    end
+---@param run veena.KafkaRun
+---@param changes veena.KafkaChange[] those that have been made
+---@param topics? veena.KafkaTopic[] only these are examined
+---@return table<string, veena.KafkaViolation> by rule
+local function audit(run, changes, topics)
+  local plan = run.model.plan
+  local view = plan:layout_with(changes, plan.is_up, true)
+  local cluster
+  if topics then
+    cluster = run.model:build(view, topics)
+  else
+    cluster = run.model:show(view)
   end
-  return false
-end
-
----Returns true if a rule may concern several partitions. In doubt, it does.
----@param candidates table<string, veena.PolicyText> by kind
----@param overrides table<string, table> by kind
----@return boolean
-function rule_guard.is_needed(candidates, overrides)
-  local layout = candidates.layout
-  if candidates.placement or overrides.placement or overrides.layout then
-    return true
-  end
-  for _, source in pairs(layout and layout.lib or {}) do
-    if reads_shared_state(source) then
-      return true
-    end
-  end
-  return layout ~= nil and reads_shared_state(layout.source)
-end
-
----@return table<string, { count: integer, listed: integer, partitions: table }> by rule
-local function audit(plan, run, by_name, change_of)
-  local description = plan:describe_result(change_of, plan.is_up, true)
-  description.settings = run.settings
-  local violations, lines = spec.audit(run.policies, spec.cluster(description), true)
+  local violations, lines = spec.audit(run.policies, cluster, true)
   local by_rule = {}
   for _, violation in ipairs(violations) do
     by_rule[violation.goal] = { count = violation.partitions, listed = 0, partitions = {} }
   end
   for name, rule in lines:gmatch("\n([^\t]*)\t([^\t]*)") do
-    local found, p = by_rule[rule], by_name[name]
-    if p and not found.partitions[p] then
-      found.partitions[p], found.listed = true, found.listed + 1
+    local found = by_rule[rule]
+    if not found.partitions[name] then
+      found.partitions[name] = true
+      found.listed = found.listed + 1
     end
   end
   by_rule.sites = nil
@@ -69,49 +54,102 @@ local function find_new_partitions(found, first, last)
   if first.listed < first.count or last.listed < last.count then
     return found.count > math.max(first.count, last.count) and is_new or nil
   end
-  for p in pairs(found.partitions) do
-    is_new[p] = not (first.partitions[p] or last.partitions[p]) or nil
+  for name in pairs(found.partitions) do
+    is_new[name] = not (first.partitions[name] or last.partitions[name]) or nil
   end
   return next(is_new) and is_new
 end
 
----@param plan veena.KafkaPlan
----@param run veena.KafkaRun
----@return veena.RuleGuard
-function rule_guard.new(plan, run)
-  local by_name, done, guard, checked = {}, {}, {}, 0
-  progress.begin("checking", "batches")
-  for _, p in ipairs(plan.fleet.partitions) do
-    by_name[p.topic .. "/" .. p.index] = p
-  end
-  local first, last = audit(plan, run, by_name, {}), audit(plan, run, by_name, plan.change_of)
-  local unbroken = { count = 0, listed = 0, partitions = {} }
-  function guard.find(batch)
-    local change_of = setmetatable({}, { __index = done })
-    for _, change in ipairs(batch) do
-      change_of[change.partition] = change
-    end
-    local by_rule, rules = audit(plan, run, by_name, change_of), {}
-    for rule in pairs(by_rule) do
-      table.insert(rules, rule)
-    end
-    table.sort(rules)
-    for _, rule in ipairs(rules) do
-      local is_new = find_new_partitions(by_rule[rule], first[rule] or unbroken, last[rule] or unbroken)
-      if is_new then
-        return rule, is_new
+---Returns the first rule by name that is newly broken, and the batch's partitions that are known to break it.
+---@param batch veena.KafkaChange[]
+---@param found table<string, veena.KafkaViolation> after the batch
+---@param first table<string, veena.KafkaViolation> before the plan
+---@param last table<string, veena.KafkaViolation> after the plan
+---@return string?, table<veena.KafkaPartition, boolean>?
+local function find_new_violation(batch, found, first, last)
+  for _, rule in ipairs(maps.sorted_keys(found)) do
+    local is_new = find_new_partitions(found[rule], first[rule] or UNBROKEN, last[rule] or UNBROKEN)
+    if is_new then
+      local breaks_rule = {}
+      for _, change in ipairs(batch) do
+        local p = change.partition
+        breaks_rule[p] = is_new[p.topic .. "/" .. p.index]
       end
+      return rule, breaks_rule
     end
-    return nil
   end
-  function guard.accept(batch)
+  return nil
+end
+
+---Returns the topics that the batch leaves partly changed. Under rules within a topic, only these can break a rule
+---anew: any other is as it was after the last batch, which was accepted, or as it is after the whole plan.
+---@param model veena.KafkaModel
+---@param batch veena.KafkaChange[]
+---@param remaining table<string, integer> by topic, the changes that no accepted batch has
+---@return veena.KafkaTopic[]
+local function list_unfinished_topics(model, batch, remaining)
+  local taken = {}
+  for _, change in ipairs(batch) do
+    local name = change.partition.topic
+    taken[name] = (taken[name] or 0) + 1
+  end
+  local topics = {}
+  for _, name in ipairs(maps.sorted_keys(taken)) do
+    if taken[name] < remaining[name] then
+      table.insert(topics, model.topic_of[name])
+    end
+  end
+  return topics
+end
+
+---@param run veena.KafkaRun
+---@param scope veena.RuleScope
+---@return veena.RuleGuard
+function rule_guard.new(run, scope)
+  if scope == "partition" then -- Each partition changes once, so no batch can break such a rule.
+    return { find = function() end, accept = function() end }
+  end
+  local all = run.model.plan.changes
+  local done = {}
+  local remaining = {}
+  local accepted = 0
+  local first, last
+  for _, change in ipairs(all) do
+    local name = change.partition.topic
+    remaining[name] = (remaining[name] or 0) + 1
+  end
+  progress.begin("checking", "batches")
+
+  local function find(batch)
+    local topics
+    if scope == "topic" then
+      topics = list_unfinished_topics(run.model, batch, remaining)
+    end
+    if #done + #batch == #all or topics and not topics[1] then
+      return nil
+    end
+    local changes = table.move(batch, 1, #batch, #done + 1, table.move(done, 1, #done, 1, {}))
+    local found = audit(run, changes, topics)
+    if not next(found) then
+      return nil
+    elseif topics or not first then
+      first = audit(run, {}, topics)
+      last = audit(run, all, topics)
+    end
+    return find_new_violation(batch, found, first, last)
+  end
+
+  local function accept(batch)
     for _, change in ipairs(batch) do
-      done[change.partition] = change
+      local name = change.partition.topic
+      remaining[name] = remaining[name] - 1
+      table.insert(done, change)
     end
-    checked = checked + 1
-    progress.show(checked, 0)
+    accepted = accepted + 1
+    progress.show(accepted, 0)
   end
-  return guard
+
+  return { find = find, accept = accept }
 end
 
 return rule_guard

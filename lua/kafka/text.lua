@@ -18,6 +18,7 @@ function text.fail(line, format, ...)
   error{ line = line, problem = format:format(...) }
 end
 
+local BYTE_ORDER_MARK = "\u{FEFF}"
 local UTF16_UNITS = { ["\255\254"] = "<I2", ["\254\255"] = ">I2" } -- by byte order mark
 
 ---Returns UTF-8 without a byte order mark. PowerShell saves a command's output as UTF-16.
@@ -28,15 +29,24 @@ function text.decode(bytes)
   if unit then
     bytes = bytes:gsub("..", function(pair) return utf8.char((unit:unpack(pair))) end)
   end
-  return (bytes:gsub("^\u{FEFF}", ""))
+  if bytes:sub(1, #BYTE_ORDER_MARK) == BYTE_ORDER_MARK then
+    return bytes:sub(#BYTE_ORDER_MARK + 1)
+  end
+  return bytes
 end
 
 ---@param content string with any kind of line ending
 ---@return string[]
 function text.lines(content)
+  if content:find("\r", 1, true) then
+    content = content:gsub("\r\n?", "\n")
+  end
   local lines = {}
-  for line in (content:gsub("\r\n?", "\n") .. "\n"):gmatch("(.-)\n") do
-    table.insert(lines, line)
+  local start = 1
+  while start <= #content + 1 do
+    local stop = content:find("\n", start, true) or #content + 1
+    lines[#lines + 1] = content:sub(start, stop - 1)
+    start = stop + 1
   end
   return lines
 end

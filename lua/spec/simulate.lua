@@ -26,10 +26,11 @@ local veena = require "veena.spec"
 ---@field passes? integer
 ---@field deadline_ms? number no further pass starts after this value of veena.now_ms()
 ---@field progress? fun(changes: integer)
+---@field skips_scores? boolean the report lacks `before` and `after`, for a caller that has its own
 
 local FIELDS = { add = true, tags = true, drain = true, fail = true, wait_s = true, passes = true, progress = true,
   deadline_ms = true, brokers = true, mute = true, run_s = true, slow = true, crash = true, stop = true,
-  restart = true, down_s = true, labels = true, topic_labels = true }
+  restart = true, down_s = true, labels = true, topic_labels = true, skips_scores = true }
 local DOWN_S = 10
 
 ---Each new member is an empty twin of a member in the site that has the fewest.
@@ -220,7 +221,10 @@ return function(policies, c, scenario)
   local selected, run = select_members(c, scenario), leader.start(policies, c, scenario.progress)
   local report = run.report
   local site_tag = c.placement_overrides.site_tag or veena.shared_params(run.policies.placement).site_tag or "rack"
-  report.max_moves, report.before = c:setting("max_moves"), score(run, c, site_tag)
+  report.max_moves = c:setting("max_moves")
+  if not scenario.skips_scores then
+    report.before = score(run, c, site_tag)
+  end
   report.drained, report.failed = selected.drain, selected.fail
   report.stopped, report.restarted = selected.stop, selected.restart
   report.quorum = has_quorum(c, selected.fail, selected.stop, selected.restart)
@@ -260,9 +264,11 @@ return function(policies, c, scenario)
     end
     report.converged = run:settle{ passes = scenario.passes, run_s = scenario.run_s }
   end
-  report.after = score(run, run.cluster, site_tag)
-  for _, row in ipairs(run.brokers and report.after.members or {}) do
-    row.disk, row.peak_disk = run.brokers:disk(row.id)
+  if not scenario.skips_scores then
+    report.after = score(run, run.cluster, site_tag)
+    for _, row in ipairs(run.brokers and report.after.members or {}) do
+      row.disk, row.peak_disk = run.brokers:disk(row.id)
+    end
   end
   if report.converged then
     local held, later = held_moves.find(run, { passes = scenario.passes, deadline_ms = scenario.deadline_ms })

@@ -6,6 +6,7 @@
 #include "control/controllers/controllers.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_leader.h"
+#include "control/testkit/spec_reassign.h"
 #include "control/view/view_replicas.h"
 
 /* A server plans again for what does not fit its window. A pass of a preview takes the whole plan instead. */
@@ -304,6 +305,8 @@ static LUA_JUMPS int open_controller(lua_State *L)
 		{ "has_recovery_hold", has_recovery_hold },
 		{ "is_broker_down", is_broker_down },
 		{ "label", spec_label },
+		{ "list_holders", spec_list_holders },
+		{ "reassign", spec_reassign },
 		{ "register_members", spec_register_members },
 		{ "repair_params", spec_repair_params },
 		{ "set_load", spec_set_load },

@@ -29,7 +29,6 @@ local AVERAGED = 20 -- reports after which the average of a rate is steady
 local WINDOW = 40   -- reports that a full average covers
 local SAMPLED = 6   -- reports before which nothing shows how noisy a worker is
 local SETTLED = 60  -- reports after which the averages of bursty shards no longer get steadier
-local WARM_UP = 15  -- reports that a worker sends during a warm-up
 local REPORT_S = 60 -- the longest time between two reports
 -- What `veena worker` reports, and the difference between two workers that is never worth the restart of a shard.
 local SHARD_METRICS = { cpu = 0.1, memory = 64 << 20 }
@@ -99,32 +98,11 @@ function sums.is_unfinished(plan, metric)
   return plan.now - plan.survey.moved_at < math.min(plan.cluster.leader_for_s, REPORT_S * reports)
 end
 
----Returns the reports of the last worker that has joined during its group's first warm-up, or nil. The shards that it has
----taken keep the averages of that warm-up during their next one, while the others have long cooled down.
----@type fun(plan: engine.Plan, oldest: number): number?
-local function count_latecomer_reports(plan, oldest)
-  local fewest
-  for _, m in ipairs(plan.eligible) do
-    if m.ledger then
-      local delay = oldest - m.ledger.reports
-      if delay > 1 and delay <= WARM_UP then
-        fewest = math.min(fewest or math.huge, m.ledger.reports)
-      end
-    end
-  end
-  return fewest
-end
-
 ---Returns the factor by which the tolerance is wider while the averages are young. An election restarts them, and a new
 ---group of workers begins its own. Their error then falls with the square root of the number of reports.
 ---@type fun(plan: engine.Plan, metric: string): number
 function sums.widening(plan, metric)
   local reports = count_reports(plan, metric, AVERAGED)
-  local latecomer = fleet.is_of_workers(plan) and count_latecomer_reports(plan, reports)
-  if latecomer and latecomer < WINDOW then
-    outcome.wait(plan, "young_average", metric, latecomer, WINDOW)
-    return math.huge
-  end
   if reports == 0 or reports >= AVERAGED then
     return 1
   end

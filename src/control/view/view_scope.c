@@ -132,6 +132,8 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, str
 			s->counts[owner - s->rows].owned++;
 			s->counts[owner - s->rows].leaving += target != NULL;
 		}
+		if (owner && !s->standing[owner - s->rows].runs_a_shard)
+			s->standing[owner - s->rows].runs_a_shard = fsm_get_run(v->txn, name, p).state == SHARD_RUNNING;
 		if (owner && owner->worker.readiness == FSM_WORKER_FAILING)
 			s->standing[owner - s->rows].is_suspect |= counts_against_owner(v, owner->id, name, p);
 		if (target)
@@ -152,14 +154,10 @@ static void weigh_fault(const struct cluster_view *v, struct view_scope *s, stru
 {
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
-		struct view_worker *w = &s->standing[i];
-		if (m->worker.readiness == FSM_WORKER_FAILING) {
-			if (!w->is_suspect && fsm_shard_was_given_up_by(fault, m->id))
-				w->is_suspect = !is_excused(v, m->id, at.topic, at.partition, fault);
-		} else if (str_eq(m->id, fault->blamed)) {
-			w->is_blamed = true;
-			w->is_broken |= fsm_shard_failed_only_on(v->txn, at.topic, at.partition, m->id, v->steady_ms);
-		}
+		if (m->worker.readiness != FSM_WORKER_FAILING)
+			s->standing[i].is_blamed |= str_eq(m->id, fault->blamed);
+		else if (!s->standing[i].is_suspect && fsm_shard_was_given_up_by(fault, m->id))
+			s->standing[i].is_suspect = !is_excused(v, m->id, at.topic, at.partition, fault);
 	}
 }
 
@@ -188,6 +186,13 @@ static bool is_stated_as(const struct cluster_view *v, struct str id, const char
 	       view_get_stated_integer(v, fsm_member_key(FSM_REPORT_STATED, id), avoided, INT64_MIN);
 }
 
+/* Most workers are blamed for minutes after an outage, or if a small group has a shard with bad data. A broken machine
+ * then differs from the others in that no shard runs on it. */
+static bool is_broken(const struct view_worker *w)
+{
+	return w->is_blamed && !w->runs_a_shard;
+}
+
 /* Suspects do not count towards a majority: a crash loop or a bad release can leave any number of them. Nor do
  * workers that are not ready. The rebalance takes no shard from an avoided worker, so a new one beside a single blamed
  * worker would pass for a spare, and its release would go untested. */
@@ -207,7 +212,7 @@ static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 		if (w->receives && !w->is_suspect && !is_unready) {
 			receivers++;
 			blamed += w->is_blamed;
-			broken += w->is_broken;
+			broken += is_broken(w);
 		}
 	}
 	s->most_fail = 2 * blamed > receivers;
@@ -221,8 +226,7 @@ static bool is_avoided(const struct view_scope *s, size_t row, enum view_avoid l
 	const struct str id = s->rows[row].id;
 	if (level <= VIEW_AVOID_FAILING && !s->most_fail && (w->is_blamed || (fault && fsm_shard_has_tried(fault, id))))
 		return true;
-	/* In a small fleet, one shard with bad data and one broken machine already make a majority. */
-	if (level <= VIEW_AVOID_FAILING && !s->most_are_broken && w->is_broken)
+	if (level <= VIEW_AVOID_FAILING && !s->most_are_broken && is_broken(w))
 		return true;
 	if (level <= VIEW_AVOID_SUSPECT && w->is_suspect)
 		return true;

@@ -13,9 +13,9 @@
 struct view_worker {
 	bool receives;   /* It accepts shards, if only as a last resort. */
 	bool is_blamed;  /* It has recently given up a shard with an error. */
-	bool is_broken;  /* That shard has failed nowhere else, so it stays blamed even if most workers are. */
 	bool is_suspect; /* It is delayed or about to be, or its first shards have failed. No cap applies. */
 	bool is_late;    /* It has missed a heartbeat, so it may be dead. */
+	bool runs_a_shard;
 };
 
 struct view_scope {
@@ -28,7 +28,7 @@ struct view_scope {
 	struct view_scope *next;
 	struct view_worker *standing; /* by row */
 	bool most_fail;       /* The cause is then likely shared, and the few others must not get every shard. */
-	bool most_are_broken; /* The same for `is_broken`. */
+	bool most_are_broken; /* The same for the blamed workers that run no shard. */
 };
 
 /* Which workers get no shard, from the strictest level. Each level also avoids those of the next ones. */

@@ -35,6 +35,16 @@ local function await_layout(node, fleet, wanted)
 	fleet:wait("the workers know their shards", function() return true end)
 end
 
+-- Breaks the machine of w3, and checks that the rebalance would send no shard back there.
+local function assert_not_refilled(fleet, workers)
+	fleet:wait("the broken machine is empty", function()
+		for key in pairs(workers.w3.running) do workers.w3:release(key, "the disk is read-only") end
+		return #workers.w1.shards + #workers.w2.shards == 12
+	end)
+	local plan = fleet.sh:ok("veena policy try rebalance --no-check")
+	assert.is_nil(plan:match("jobs/%d[^\n]*" .. workers.w3.id:gsub("%-", "%%-")))
+end
+
 describe("shards", function()
 	harness.case("return in a rolling reboot, with two starts each", CLUSTER, function(c)
 		local node, fleet, workers, before = start(c, 13)
@@ -140,12 +150,18 @@ describe("shards", function()
 		fail_once(fleet:wait("another worker tries", function()
 			return workers.w2.running[bad] and workers.w2 or workers.w3.running[bad] and workers.w3
 		end))
-		fleet:wait("the broken machine is empty", function()
-			for key in pairs(workers.w3.running) do workers.w3:release(key, "the disk is read-only") end
-			return #workers.w1.shards + #workers.w2.shards == 12
-		end)
-		local plan = fleet.sh:ok("veena policy try rebalance --no-check")
-		assert.is_nil(plan:match("jobs/%d[^\n]*" .. workers.w3.id:gsub("%-", "%%-")))
+		assert_not_refilled(fleet, workers)
+	end)
+
+	harness.case("stay off a machine that breaks after a shared outage", CLUSTER, function(c)
+		local node, fleet, workers = start(c, 12)
+		fleet:wait("all are ready", function() return workers.w1.ready and workers.w2.ready and workers.w3.ready end)
+		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
+		for _, worker in pairs(workers) do
+			for key in pairs(worker.running) do worker:release(key, "the database is down") end
+		end
+		fleet:wait("even", 12)
+		assert_not_refilled(fleet, workers)
 	end)
 
 	Fleet.case("do not make the push of an older copy of the layout ask for consent", Fleet.jobs(2), function(fleet)

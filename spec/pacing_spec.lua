@@ -82,6 +82,17 @@ describe("a move of a shard", function()
   end)
 end)
 
+local function reporting(id) return { id = id, kind = "worker", stats = { cpu = 0 } } end
+
+-- Three workers with steady averages of eight equal shards each, which warm up for two minutes after a move.
+local function settled()
+  local c = group("abc", { { "jobs", { "a", 0.1, 8 }, { "b", 0.1, 8 }, { "c", 0.1, 8 } } })
+  local workers = veena.brokers(c:with{ members = { reporting("a"), reporting("b"), reporting("c") } },
+    { report_s = 10, warm_up = 6, warm_up_s = 120 })
+  workers:after{ seconds = 600 }
+  return workers
+end
+
 describe("the warm-up of a shard", function()
   local function start()
     local c = group("abc", { { "jobs", { "a", 0.1, 8 }, { "b", 0.05, 8 }, { "c", 0.05, 8 } } })
@@ -95,27 +106,41 @@ describe("the warm-up of a shard", function()
     assert.same({}, workers:run({ rebalance = BY_CPU }, 600).moves)
   end)
 
-  for _, joined_s in ipairs{ 30, 110 } do
+  for _, joined_s in ipairs{ 0, 10, 30, 110 } do
     it(("causes no further moves in a first deployment whose workers join after %d s"):format(joined_s), function()
-      local c = veena.cluster{ members = { { id = "a", kind = "worker", stats = { cpu = 1 } } },
-        topics = { { name = "jobs", partitions = 24 } }, assignments = {}, settings = { max_moves = 64 } }
+      local c = veena.cluster{ members = { reporting("a") }, topics = { { name = "jobs", partitions = 24 } } }
       local workers = veena.brokers(veena.settle({}, c), { report_s = 10 })
+      local began = workers.cluster.now
       for number = 0, 23 do
-        local started_s = 0
         workers:set_load("jobs", number, function(age_s)
-          if age_s == math.huge then
-            started_s = started_s + 10
-            age_s = started_s
-          end
-          return { cpu = age_s <= 120 and 0.6 or 0.1 }
+          return { cpu = math.min(age_s, workers.cluster.now - began) <= 120 and 0.6 or 0.1 }
         end)
       end
       workers:run({ rebalance = BY_CPU }, joined_s)
-      workers:with{ members = { { id = "b", kind = "worker", stats = { cpu = 0 } },
-        { id = "c", kind = "worker", stats = { cpu = 0 } } } }
+      workers:with{ members = { reporting("b"), reporting("c") } }
       assert.equal(16, #workers:run({ rebalance = BY_CPU }, 900).moves)
     end)
   end
+
+  it("causes no further moves if an election interrupts it", function()
+    local workers = settled()
+    workers:with{ members = { reporting("d") } }
+    assert.equal(6, #workers:run({ rebalance = BY_CPU }, 20).moves)
+    workers:after{ leader = "n2" }
+    assert.same({}, workers:run({ rebalance = BY_CPU }, 900).moves)
+  end)
+
+  it("does not keep a young group from spreading hot shards", function()
+    local workers = settled()
+    workers:after{ leader = "n2" }
+    for number = 0, 2 do
+      workers:set_load("jobs", number, { cpu = 2 })
+    end
+    workers:run({ rebalance = BY_CPU }, 120)
+    for _, id in ipairs{ "a", "b", "c" } do
+      assert.is_true(workers:load(id, "cpu") > 2)
+    end
+  end)
 
   it("does not hide a shard that stays hot", function()
     local workers = start()
@@ -125,5 +150,15 @@ describe("the warm-up of a shard", function()
     assert.equal(0.1, workers.cluster:assignment("jobs", 0).smoothed.cpu)
     workers:settle{ rebalance = BY_CPU }
     assert.near(2, workers:load(workers.cluster:assignment("jobs", 0).owner_id, "cpu"), 0.1)
+  end)
+end)
+
+describe("a worker that sends no reports", function()
+  it("does not attract shards whenever the last report of one expires", function()
+    local workers = settled()
+    workers:with{ members = { { id = "d", kind = "worker" } } }
+    workers:set("d", { mute = true })
+    assert.equal(6, #workers:run({ rebalance = BY_CPU }, 1800).moves)
+    assert.matches("d does not report the cpu of its shards", veena.try(BY_CPU, workers.cluster).reason)
   end)
 end)

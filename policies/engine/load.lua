@@ -10,6 +10,7 @@
 local budget = require "engine.budget"
 local changes = require "engine.changes"
 local even = require "engine.even"
+local fleet = require "engine.fleet"
 local model = require "engine.model"
 local noise = require "engine.noise"
 local objections = require "engine.objections"
@@ -192,10 +193,14 @@ local function new_replica_measure(plan, sum, pool, widening)
     local gap = from[field] / from[scale] - to[field] / to[scale]
     return gap <= least_gap() + noise.find_gap_margin(plan, sum, from, to, false)
   end
+  local has_doubt = fleet.is_of_workers(plan) and require("engine.doubts").new(plan, sum)
   function measure.is_active() return is_balancing(plan, sum) end
   function measure.is_uneven(from, to) return from[field] / from[scale] - to[field] / to[scale] > least_gap() end
   function measure.is_barred(from, to) return plan.keeps_sites and from.singles == 0 and from.barred[to.site] end
   function measure.pick(query)
+    if has_doubt and has_doubt(query.from, query.to, least_gap()) then
+      return nil
+    end
     local p = pick_by_load(plan, measure, query, least_gap() - tolerance / 2)
     if p and may_be_drift(p, query.from, query.to) then
       return nil
@@ -205,7 +210,7 @@ local function new_replica_measure(plan, sum, pool, widening)
   function measure.threshold() return sum.is_secondary and least_gap() or tolerance end
   function measure.list(from, to) return list_movable(plan, from, to, candidates) end
   function measure.apply(from, to, exchange)
-    if may_be_drift(exchange.p, from, to) then
+    if may_be_drift(exchange.p, from, to) or has_doubt and has_doubt(from, to, least_gap() / 2) then
       return obstacles.SIZES
     end
     local move = { p = exchange.p, from = from, to = to, reason = measure.describe(from, to) }

@@ -74,6 +74,7 @@ local WAITS = {
   unsized_arrival = "%s has just received a $partition of unknown size",
   dead_member = "%s is dead and holds %d $partitions",
   young_average = "the average of %s has %d of %d reports",
+  warm_up = "the shards that %s has just taken may still be warming up",
   silent_member = "%s is silent",
   recent_moves = "%s is uneven, but $partitions moved recently",
   restarting_member = "leaderships are kept for a $member that is restarting",

@@ -24,14 +24,11 @@ end
 ---@param partition integer
 ---@param ids string[]
 ---@param is_replicated boolean
----@return table assignment for veena.cluster
+---@return table assignment for veena.cluster; it keeps the list
 function holders.assignment(topic, partition, ids, is_replicated)
   local a = { topic = topic, partition = partition, owner_id = ids[1] }
   if is_replicated then
-    a.replicas = {}
-    for i, id in ipairs(ids) do
-      a.replicas[i] = { id = id }
-    end
+    a.replicas = ids
   end
   return a
 end
@@ -43,14 +40,16 @@ function holders.validate(ids, is_member)
   if type(ids) ~= "table" or not ids[1] or #ids > REPLICAS_MAX then
     return ("a partition must have 1 to %d replicas"):format(REPLICAS_MAX)
   end
-  local seen = {}
-  for _, id in ipairs(ids) do
-    if seen[id] then
-      return ("broker %s is listed twice"):format(id)
-    elseif not is_member[id] then
+  for i = 1, #ids do
+    local id = ids[i]
+    for earlier = 1, i - 1 do
+      if ids[earlier] == id then
+        return ("broker %s is listed twice"):format(id)
+      end
+    end
+    if not is_member[id] then
       return ("broker %s is not in the list of members"):format(id)
     end
-    seen[id] = true
   end
   return nil
 end

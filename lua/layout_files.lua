@@ -118,7 +118,7 @@ function layout_files.dump_writer(others)
   end
 end
 
----@alias veena.AddEntry fun(fleet: table, e: veena.DumpEntry, where: string)
+---@alias veena.AddEntry fun(fleet: table, e: veena.DumpEntry): string? returns the problem
 local ADD = {}
 
 ---@type veena.AddEntry
@@ -129,9 +129,9 @@ function ADD.topic(fleet, e)
 end
 
 ---@type veena.AddEntry
-function ADD.member(fleet, e, where)
+function ADD.member(fleet, e)
   if e.state and not ({ draining = true, dead = true, cordoned = true })[e.state] then
-    fail(where, "state must be draining, dead or cordoned")
+    return "state must be draining, dead or cordoned"
   end
   fleet.members[e.name] = true
   table.insert(fleet.state.members, { id = e.name, kind = "broker", tags = e.tags, labels = e.labels, stats = e.stats,
@@ -139,20 +139,21 @@ function ADD.member(fleet, e, where)
 end
 
 ---@type veena.AddEntry
-function ADD.assignment(fleet, e, where)
+function ADD.assignment(fleet, e)
   local topic = fleet.topics[e.topic]
   if not topic then
-    return fail(where, "the file has no topic %s", e.topic)
+    return ("the file has no topic %s"):format(e.topic)
   elseif e.partition < 0 or e.partition >= (tonumber(topic.partitions) or 0) then
-    fail(where, "%s has no partition %d", e.topic, e.partition)
+    return ("%s has no partition %d"):format(e.topic, e.partition)
   end
+  local is_replicated = (tonumber(topic.replicas) or 1) > 1
   local problem = holders.validate(e.replicas, fleet.members)
   if problem then
-    fail(where, "%s", problem)
-  elseif e.replicas[2] and (tonumber(topic.replicas) or 1) <= 1 then
-    fail(where, "%s is not replicated", e.topic)
+    return problem
+  elseif e.replicas[2] and not is_replicated then
+    return ("%s is not replicated"):format(e.topic)
   end
-  local a = holders.assignment(e.topic, e.partition, e.replicas, (tonumber(topic.replicas) or 1) > 1)
+  local a = holders.assignment(e.topic, e.partition, e.replicas, is_replicated)
   a.pinned, a.stats, fleet.state.assignments[#fleet.state.assignments + 1] = e.pinned, e.stats, a
 end
 
@@ -174,17 +175,19 @@ local function read_dump(name, text)
   if problems[1] then
     fail(("%s:%d"):format(name, problems[1].line), "%s", problems[1].message)
   end
-  for _, kind in ipairs{ "setting", "policy", "topic", "member", "assignment" } do
-    for _, e in ipairs(entries) do
-      if e.kind == kind then
-        ADD[kind](fleet, e, ("%s:%d"):format(name, e.line))
-      end
+  local others = {} -- A written dump gets its members and assignments from the cluster.
+  for _, e in ipairs(entries) do -- They are sorted by kind, so topics and members precede the assignments.
+    local problem = ADD[e.kind] and ADD[e.kind](fleet, e)
+    if problem then
+      fail(("%s:%d"):format(name, e.line), "%s", problem)
+    elseif not format.IS_LAYOUT[e.kind] then
+      table.insert(others, e)
     end
   end
   if not fleet.state.members[1] then
     fail(name, "the dump has no members; write it with `veena dump --assignments --all`")
   end
-  fleet.write = layout_files.dump_writer(entries)
+  fleet.write = layout_files.dump_writer(others)
   return fleet
 end
 

@@ -135,3 +135,37 @@ describe("the shortcuts of the test kit", function()
     end
   end
 end)
+
+describe("a large description, whose placements share entries", function()
+  ---@type fun(): table
+  local function describe_fleet()
+    local fleet = { members = { "a", "b", "c" }, topics = {}, assignments = {} }
+    for t = 1, 3 do
+      fleet.topics[t] = { name = "t" .. t, partitions = 700, replicas = 2 }
+      for number = 0, 699 do
+        table.insert(fleet.assignments, { topic = "t" .. t, partition = number, leader = "a", replicas = { "a", "b" } })
+      end
+    end
+    return fleet
+  end
+
+  it("keeps the order of a partition's commands", function()
+    local fleet = describe_fleet()
+    fleet.assignments[1800].replicas = { "a", { id = "b", in_sync = false }, { id = "c", coming = true } }
+    local c = veena.cluster(fleet)
+    local score = veena.score(c)
+    assert.same({ 2100, 0, 1, 1 }, { score.partitions, score.unplaced, score.moving, score.under_replicated })
+    assert.is_true(c:assignment("t3", 399).replicas[3].coming)
+  end)
+
+  it("names the assignment that is refused", function()
+    for _, position in ipairs{ 2, 1100, 1900, 2100 } do
+      local fleet = describe_fleet()
+      local expected = ("refused: .*, in assignments%%[%d%%]"):format(position)
+      fleet.assignments[position].replicas = { "a", "a" }
+      assert.error_matches(function() veena.cluster(fleet) end, expected)
+      fleet.assignments[position] = fleet.assignments[position - 1]
+      assert.error_matches(function() veena.cluster(fleet) end, expected)
+    end
+  end)
+end)

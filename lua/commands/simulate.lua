@@ -260,6 +260,7 @@ local function load_groups(fleet, cluster)
   return groups
 end
 
+---Takes the fleet's `state`.
 ---@return table cluster, table<string, userdata> policies, table[] groups of workers
 local function prepare(fleet, candidates, texts, max_moves, is_timed)
   local settings, policies = fleet.state.settings, {}
@@ -270,7 +271,10 @@ local function prepare(fleet, candidates, texts, max_moves, is_timed)
   end
   progress.begin("loading", "partitions")
   progress.show(#fleet.state.assignments, 0)
+  collectgarbage() -- The cluster can then use the memory that reading has left behind.
   local cluster = try(spec.cluster, fleet.state)
+  fleet.state = nil -- The description takes more memory than the cluster.
+  collectgarbage()
   for _, kind in ipairs(spec.kinds) do
     if KINDS[kind.name] or candidates[kind.name] then
       local policy, changed = try(load_policy, cluster, kind.name, fleet.policies[kind.name], candidates[kind.name],
@@ -316,7 +320,6 @@ local function plan_for_kafka(call, fleet, scenario, candidates, texts)
   local plan, rest = try(kafka.begin, fleet.kafka, o, scenario, candidates, texts)
   fleet.state = plan:describe()
   local cluster, policies = prepare(fleet, candidates, texts, o["max-moves"], scenario.brokers ~= nil)
-  fleet.state = nil -- The description takes more memory than the cluster.
   local result = { first = cluster, policies = policies, candidates = candidates, overrides = texts }
   result.report, result.final = run(policies, cluster, rest, {})
   local failure = try(kafka.finish, plan, o, result)

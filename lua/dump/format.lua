@@ -39,6 +39,16 @@ local TYPES = { name = "a string", parent = "a string", remote = "a string", top
   version = "an integer", labels = "an object", lib = "an object", params = "an object", grants = "an array",
   partition = "an integer", tags = "an object", stats = "an object" }
 local NUMBERED_BY = { schema = "version", assignment = "partition" }
+local BYTE_ORDER_MARK = "\u{FEFF}"
+
+---@type table<string, table<string, boolean>>
+local IS_KNOWN = {}
+for kind, fields in pairs(format.FIELDS) do
+  IS_KNOWN[kind] = { kind = true }
+  for _, field in ipairs(fields) do
+    IS_KNOWN[kind][field] = true
+  end
+end
 
 ---@param value any
 ---@return string?
@@ -147,14 +157,11 @@ local function check_fields(entry, all)
   if type(entry) ~= "table" or type(entry.kind) ~= "string" then
     return "expected a JSON object whose kind is " .. KINDS
   end
-  local fields, known = format.FIELDS[entry.kind], { kind = true }
+  local fields, known = format.FIELDS[entry.kind], IS_KNOWN[entry.kind]
   if not fields then
     return ("unknown kind %q; expected %s"):format(entry.kind, KINDS)
   elseif (entry.kind == "policy" or entry.kind == "user") and not all then
     return ("a %s is loaded only with --all"):format(entry.kind)
-  end
-  for _, field in ipairs(fields) do
-    known[field] = true
   end
   if type(entry.labels) == "table" and next(entry.labels) == nil then
     entry.labels = {} -- Some encoders write an empty map as [].
@@ -191,6 +198,40 @@ local function read_source(entry, path)
   return nil
 end
 
+---Decoding turns a number that is too large into infinity.
+---@param values table
+---@return boolean
+local function has_infinity(values)
+  for _, value in next, values do
+    local kind = type(value)
+    if kind == "number" and math.abs(value) == math.huge or kind == "table" and has_infinity(value) then
+      return true
+    end
+  end
+  return false
+end
+
+---Iterates over the lines, with any kind of line ending, and without a byte order mark.
+---@param text string
+---@return fun(): string?
+local function each_line(text)
+  if text:find("\r", 1, true) then
+    text = text:gsub("\r+\n", "\n"):gsub("\r", "\n")
+  end
+  local at = 1
+  return function()
+    if at > #text then
+      return nil
+    elseif text:sub(at, at + #BYTE_ORDER_MARK - 1) == BYTE_ORDER_MARK then
+      at = at + #BYTE_ORDER_MARK
+    end
+    local stop = text:find("\n", at, true) or #text + 1
+    local line = text:sub(at, stop - 1)
+    at = stop + 1
+    return line
+  end
+end
+
 ---@param text string
 ---@param path string where it comes from
 ---@param all boolean? accept policies and users
@@ -212,21 +253,21 @@ function format.parse(text, path, all)
     end
     if entry.kind == "schema" then
       entry.schema = format.schema(entry.schema, line)
-    elseif not pcall(json.encode, entry) then
+    elseif has_infinity(entry) then
       return "a number is out of range"
     end
-    local first = seen[format.key(entry)]
+    local key = format.key(entry)
+    local first = seen[key]
     entry.line = first and first.line or number
     if not first then
-      entries[#entries + 1], seen[format.key(entry)] = entry, entry
+      entries[#entries + 1], seen[key] = entry, entry
     elseif not format.equal(first, entry) then
-      return ("%s is already defined in line %d"):format(format.key(entry), first.line)
+      return ("%s is already defined in line %d"):format(key, first.line)
     end
   end
 
-  for line in (text:gsub("\r+\n", "\n") .. "\n"):gmatch("([^\r\n]*)[\r\n]") do
+  for line in each_line(text) do
     number = number + 1
-    line = line:gsub("^\u{FEFF}", "")
     local problem = line:find("^%s*[^%s#]") and add(line)
     if problem then
       problems[#problems + 1] = { line = number, message = problem }

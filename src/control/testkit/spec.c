@@ -36,7 +36,8 @@
 #define CLUSTER_TYPE "veena.spec.cluster"
 #define INDEX_DEFAULT 1000
 #define NOW_DEFAULT 1700000000.0 /* Unix seconds */
-#define ENTRIES_MAX 4000000
+#define RECORDS_MAX 4000000
+#define PLACEMENTS_PER_ENTRY 512
 
 struct slab *spec_entry_at(const struct spec_cluster *c, size_t i)
 {
@@ -50,7 +51,9 @@ void spec_drop_entries(struct spec_cluster *c)
 {
 	for (size_t i = 0; i < c->entry_count; i++)
 		slab_unref(spec_entry_at(c, i));
-	c->entry_count = 0;
+	c->entry_count = c->record_count = 0;
+	entry_builder_fini(&c->placements.builder);
+	buf_fini(&c->placements.entries);
 	buf_fini(&c->entries);
 	buf_fini(&c->sources);
 	buf_fini(&c->tracked);
@@ -130,25 +133,68 @@ void spec_add_command(lua_State *L, struct spec_cluster *c, enum command_type ty
 	spec_end_entry(L, c);
 }
 
+static void append_entry(struct spec_cluster *c, struct slab *entry)
+{
+	buf_put(&c->entries, &entry, sizeof(entry)); /* NOLINT(bugprone-sizeof-expression) */
+	c->entry_count++;
+}
+
+static LUA_JUMPS void finish_entry(lua_State *L, struct spec_cluster *c, struct entry_builder *builder)
+{
+	const struct entry_header h = { .actor = STR_LIT("spec"), .origin = STR_LIT("spec") };
+	struct slab *entry;
+	struct err e;
+	if (entry_builder_finish(builder, &h, &entry, &e) != 0)
+		luaL_error(L, "%s", e.msg);
+	append_entry(c, entry);
+	entry_builder_clear(builder);
+}
+
+static LUA_JUMPS void count_record(lua_State *L, struct spec_cluster *c)
+{
+	if (c->record_count == RECORDS_MAX)
+		luaL_error(L, "a test cluster can have at most %d records", RECORDS_MAX);
+	c->record_count++;
+}
+
+static LUA_JUMPS void end_placements(lua_State *L, struct spec_cluster *c)
+{
+	const size_t shared[] = { c->entry_count, c->placements.builder.count };
+	if (c->placements.builder.count == 0)
+		return;
+	buf_put(&c->placements.entries, shared, sizeof(shared));
+	finish_entry(L, c, &c->placements.builder);
+}
+
+/* The state machine writes a topic and its members once for each entry, which is most of the work for one placement.
+ * The first records keep an entry each, because a spec can see the index of each as a partition's `version`. A
+ * partition that is described twice must be refused, so it never shares an entry with itself. */
+void spec_add_placement(lua_State *L, struct spec_cluster *c, const struct cmd_replicas_place *command)
+{
+	struct spec_placements *run = &c->placements;
+	const bool continues = !str_eq(command->topic, run->topic) ? str_cmp(command->topic, run->topic) > 0
+	                                                           : command->partition > run->partition;
+	if (!continues || run->builder.count == PLACEMENTS_PER_ENTRY || c->record_count <= INDEX_DEFAULT)
+		end_placements(L, c);
+	count_record(L, c);
+	entry_builder_add(&run->builder, CMD_REPLICAS_PLACE, command);
+	run->topic = command->topic;
+	run->partition = command->partition;
+}
+
 void spec_end_entry(lua_State *L, struct spec_cluster *c)
 {
 	if (c->builder.count == 0)
 		return;
-	if (c->entry_count == ENTRIES_MAX)
-		luaL_error(L, "a test cluster can have at most %d records", ENTRIES_MAX);
-	const struct entry_header h = { .actor = STR_LIT("spec"), .origin = STR_LIT("spec") };
-	struct slab *entry;
-	struct err e;
-	if (entry_builder_finish(&c->builder, &h, &entry, &e) != 0)
-		luaL_error(L, "%s", e.msg);
-	spec_add_entry(c, entry);
-	entry_builder_clear(&c->builder);
+	end_placements(L, c);
+	count_record(L, c);
+	finish_entry(L, c, &c->builder);
 }
 
 void spec_add_entry(struct spec_cluster *c, struct slab *entry)
 {
-	buf_put(&c->entries, &entry, sizeof(entry)); /* NOLINT(bugprone-sizeof-expression) */
-	c->entry_count++;
+	append_entry(c, entry);
+	c->record_count++;
 }
 
 /* ---- building the state ---- */
@@ -210,24 +256,35 @@ const struct fsm_result *spec_offer_entries(lua_State *L, struct spec_cluster *c
 	return results;
 }
 
-/* Returns the words that name the item of a description from which the entry comes, or an empty string. */
-static const char *find_source(struct spec_cluster *c, size_t entry)
+/* Returns the words that name the item of a description from which the record comes, or an empty string. */
+static const char *find_source(struct spec_cluster *c, size_t record)
 {
 	const struct spec_source *all = (const void *)c->sources.data;
 	for (size_t i = c->sources.len / sizeof(*all); i-- > 0;) {
-		if (all[i].first_entry <= entry)
+		if (all[i].first_record <= record)
 			return arena_printf(&c->arena, ", in %s[%lld]", all[i].list, (long long)all[i].position);
 	}
 	return "";
+}
+
+static size_t find_record(const struct spec_cluster *c, size_t entry, size_t command)
+{
+	const size_t *shared = (const void *)c->placements.entries.data;
+	size_t record = entry;
+	for (size_t i = 0; i < c->placements.entries.len / sizeof(*shared) && shared[i] <= entry; i += 2)
+		record += shared[i] < entry ? shared[i + 1] - 1 : command;
+	return record;
 }
 
 void spec_apply_entries(lua_State *L, struct spec_cluster *c)
 {
 	const struct fsm_result *results = spec_offer_entries(L, c);
 	for (size_t i = 0; i < c->entry_count; i++) {
-		if (results[i].refusal)
-			luaL_error(L, "record %d of the cluster was refused: %s%s", (int)i + 1,
-			           fsm_refusal_word(results[i].refusal), find_source(c, i));
+		if (!results[i].refusal)
+			continue;
+		const size_t record = find_record(c, i, results[i].command);
+		luaL_error(L, "record %d of the cluster was refused: %s%s", (int)record + 1,
+		           fsm_refusal_word(results[i].refusal), find_source(c, record));
 	}
 }
 
@@ -325,8 +382,9 @@ static LUA_JUMPS int spec_cluster_new(lua_State *L)
 	add_migration(L, c);
 	spec_read_description(L, c);
 	spec_end_entry(L, c);
+	end_placements(L, c);
 	/* A cluster's entries may hold many records each, so its index says nothing of how many there are. */
-	const lua_Integer least = (lua_Integer)c->entry_count + 1;
+	const lua_Integer least = (lua_Integer)c->record_count + 1;
 	const lua_Integer last = index < least ? least : index;
 	c->ahead = last - index;
 	spec_open_store(L, c, NULL, (raft_index)last - c->entry_count);

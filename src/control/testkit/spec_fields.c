@@ -86,7 +86,7 @@ void spec_split_fields(lua_State *L, enum view_record record)
 {
 	const struct view_fields *all = &view_fields[record];
 	const int from = lua_gettop(L);
-	lua_newtable(L);
+	lua_createtable(L, 0, 4);
 	for (const struct view_field *f = all->items; f < all->items + all->count; f++) {
 		if (f->kit == VIEW_KIT_STORED)
 			continue;

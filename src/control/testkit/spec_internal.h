@@ -13,6 +13,7 @@
 #include "fsm/fsm.h"
 #include "fsm/partitions/move_list.h"
 #include "fsm/reader.h"
+#include "model/commands.h"
 #include "model/entry.h"
 #include "model/view_fields.h"
 
@@ -23,11 +24,19 @@ struct spec_topic {
 	struct str name, id;
 };
 
-/* An item of a description, and the first of its entries. */
+/* An item of a description, and the first of its records. */
 struct spec_source {
 	const char *list;
 	int64_t position;
-	size_t first_entry;
+	size_t first_record;
+};
+
+/* Consecutive placements of a large description, which share an entry. */
+struct spec_placements {
+	struct entry_builder builder;
+	struct str topic; /* of the last one */
+	int64_t partition;
+	struct buf entries; /* of size_t: the position of each such entry, and then its number of commands */
 };
 
 /* Everything behind one `c`. Freed by the userdata's __gc, which the view object keeps alive as its user value. */
@@ -43,6 +52,8 @@ struct spec_cluster {
 	struct entry_builder builder;
 	struct buf entries; /* of struct slab * */
 	size_t entry_count;
+	size_t record_count; /* Each entry is a record, and so is each of the placements that share one. */
+	struct spec_placements placements;
 	struct buf sources; /* of struct spec_source: the items that the entries come from */
 	struct buf topics;  /* of struct spec_topic, while it is described */
 	struct buf tracked; /* the partitions that the current step may change */
@@ -79,6 +90,8 @@ LUA_JUMPS struct spec_cluster *spec_check_cluster(lua_State *L, int arg);
  * applied, or a copy of another's), the commands applied, the view opened. */
 LUA_JUMPS struct spec_cluster *spec_push_cluster(lua_State *L);
 LUA_JUMPS void spec_add_command(lua_State *L, struct spec_cluster *c, enum command_type type, const void *payload);
+/* Only for a description. The topic's name must be in c->arena. */
+LUA_JUMPS void spec_add_placement(lua_State *L, struct spec_cluster *c, const struct cmd_replicas_place *command);
 LUA_JUMPS void spec_end_entry(lua_State *L, struct spec_cluster *c); /* of the commands in c->builder, if any */
 LUA_JUMPS void spec_open_store(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, raft_index applied);
 void spec_add_entry(struct spec_cluster *c, struct slab *entry); /* takes it over */
@@ -322,6 +335,11 @@ LUA_JUMPS void spec_send_reports(lua_State *L, struct spec_cluster *c, const boo
 LUA_JUMPS struct member_extra spec_read_extra(lua_State *L, struct spec_cluster *c, struct str id); /* as a broker's */
 uint64_t spec_lease_ms(const struct cluster_view *v, uint32_t features); /* that a heartbeat gets */
 bool spec_has_session(const struct cluster_view *v, struct str id);
+
+/* ---- spec_score.c ---- */
+
+/* controller.count_partitions(cluster, score, counting): the part of veena.score that reads every partition. */
+LUA_JUMPS int spec_count_partitions(lua_State *L);
 
 /* ---- spec_uncalled.c ---- */
 

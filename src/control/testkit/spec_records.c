@@ -19,6 +19,8 @@
 #include "model/rules.h"
 #include "model/topic_options.h"
 
+#define USUAL_FIELDS 8 /* of a described record */
+
 /* Moves the named fields of the table on top, one by one, into a fresh table that is left on top of it. */
 static LUA_JUMPS void split_fields(lua_State *L, const char *const *names)
 {
@@ -89,7 +91,7 @@ bool spec_field_flag(lua_State *L, int index, const char *name, bool otherwise)
 
 void spec_copy_table(lua_State *L)
 {
-	lua_newtable(L);
+	lua_createtable(L, 0, USUAL_FIELDS);
 	for (lua_pushnil(L); lua_next(L, -3); lua_pop(L, 1)) {
 		lua_pushvalue(L, -2);
 		lua_pushvalue(L, -2);
@@ -283,40 +285,44 @@ static LUA_JUMPS struct opt_u64 field_offset(lua_State *L, int index, const char
 	return out;
 }
 
-/* The copies of a partition: [{ id=, in_sync=, coming=, replaces= }], in sync when that is not said.
- * A replica may be given as its id alone. */
+/* Reads the item of `replicas` on top of the stack, which is a table or an id alone. */
+static LUA_JUMPS struct fsm_replica read_replica(lua_State *L, struct spec_cluster *c, bool is_description)
+{
+	const int at = lua_gettop(L);
+	if (lua_type(L, at) == LUA_TSTRING)
+		return (struct fsm_replica){ .id = lua_copy_text(L, at, &c->arena, SIZE_MAX),
+			                     .in_sync = is_description,
+			                     .replaces = STR_LIT("") };
+	if (is_description || !lua_istable(L, at))
+		spec_check_item(L, c, "replicas", "an id or a table");
+	spec_check_types(L, at, VIEW_REPLICA);
+	if (is_description)
+		spec_check_names(L, c, at, VIEW_REPLICA);
+	const bool coming = spec_field_flag(L, at, "coming", false);
+	const bool eligible = spec_field_flag(L, at, "eligible", false);
+	return (struct fsm_replica){
+		.id = spec_field_text(L, c, at, "id", ""),
+		.in_sync = spec_field_flag(L, at, "in_sync", is_description && !coming && !eligible),
+		.eligible = eligible,
+		.lagging = spec_field_flag(L, at, "lagging", false),
+		.best = spec_field_flag(L, at, "best", false),
+		.leo = field_offset(L, at, "leo"),
+		.last_epoch = field_offset(L, at, "last_epoch"),
+		.coming = coming,
+		.replaces = spec_field_text(L, c, at, "replaces", ""),
+	};
+}
+
 void spec_read_replicas(lua_State *L, struct spec_cluster *c, int index, bool is_description, struct fsm_replicas *out)
 {
 	*out = (struct fsm_replicas){ 0 };
 	if (lua_getfield(L, index, "replicas") == LUA_TTABLE) {
 		const int list = lua_gettop(L);
-		for (; lua_rawgeti(L, list, (lua_Integer)out->count + 1) != LUA_TNIL; out->count++) {
-			if (lua_type(L, -1) == LUA_TSTRING) {
-				lua_newtable(L);
-				lua_insert(L, -2);
-				lua_setfield(L, -2, "id");
-			}
-			if (is_description || !lua_istable(L, -1))
-				spec_check_item(L, c, "replicas", "an id or a table");
-			spec_check_types(L, -1, VIEW_REPLICA);
-			if (is_description)
-				spec_check_names(L, c, -1, VIEW_REPLICA);
+		while (lua_rawgeti(L, list, (lua_Integer)out->count + 1) != LUA_TNIL) {
+			const struct fsm_replica r = read_replica(L, c, is_description);
 			if (out->count == FSM_REPLICAS_MAX)
 				luaL_error(L, "a partition can have at most %d replicas", FSM_REPLICAS_MAX);
-			const bool coming = spec_field_flag(L, list + 1, "coming", false);
-			const bool eligible = spec_field_flag(L, list + 1, "eligible", false);
-			out->items[out->count] = (struct fsm_replica){
-				.id = spec_field_text(L, c, list + 1, "id", ""),
-				.in_sync =
-				    spec_field_flag(L, list + 1, "in_sync", is_description && !coming && !eligible),
-				.eligible = eligible,
-				.lagging = spec_field_flag(L, list + 1, "lagging", false),
-				.best = spec_field_flag(L, list + 1, "best", false),
-				.leo = field_offset(L, list + 1, "leo"),
-				.last_epoch = field_offset(L, list + 1, "last_epoch"),
-				.coming = coming,
-				.replaces = spec_field_text(L, c, list + 1, "replaces", ""),
-			};
+			out->items[out->count++] = r;
 			lua_settop(L, list);
 		}
 		lua_pop(L, 1);
@@ -350,8 +356,7 @@ static LUA_JUMPS void add_copies(lua_State *L, struct spec_cluster *c, const str
 		if (!set->items[i].coming && set->items[i].replaces.len == 0)
 			ids[n++] = set->items[i].id;
 	}
-	spec_add_command(L, c, CMD_REPLICAS_PLACE,
-	                 &(struct cmd_replicas_place){ a->topic, topic_id, a->partition, { ids, n } });
+	spec_add_placement(L, c, &(struct cmd_replicas_place){ a->topic, topic_id, a->partition, { ids, n } });
 	for (size_t i = 1; i < set->count; i++) {
 		const struct fsm_replica *r = &set->items[i];
 		const bool added = r->coming || r->replaces.len > 0;
@@ -538,7 +543,7 @@ LUA_JUMPS void spec_each(lua_State *L, struct spec_cluster *c, int table, const 
 			luaL_error(L, "'%s' must be a list", name);
 		const int list = lua_gettop(L);
 		for (lua_Integer i = 1; lua_rawgeti(L, list, i) != LUA_TNIL; i++) {
-			buf_put(&c->sources, &(struct spec_source){ name, i, c->entry_count },
+			buf_put(&c->sources, &(struct spec_source){ name, i, c->record_count },
 			        sizeof(struct spec_source));
 			add(L, c);
 			lua_settop(L, list);

@@ -264,17 +264,6 @@ static LUA_JUMPS int dismiss_workers(lua_State *L)
 	return 1;
 }
 
-/* controller.has_lost_worker(cluster, topic, partition), for a partition without an owner */
-static LUA_JUMPS int has_lost_worker(lua_State *L)
-{
-	struct spec_cluster *c = spec_check_cluster(L, AT_CLUSTER);
-	const struct str topic = str_of(luaL_checkstring(L, 2));
-	arena_reset(&c->scratch);
-	lua_pushboolean(L,
-	                spec_find_last_owner(&c->view, topic, (uint32_t)luaL_checkinteger(L, 3), &c->scratch).len > 0);
-	return 1;
-}
-
 /* controller.is_broker_down(cluster, id). The `status` of a server says nothing about the broker beside it. */
 static LUA_JUMPS int is_broker_down(lua_State *L)
 {
@@ -299,9 +288,9 @@ static LUA_JUMPS int open_controller(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
 		{ "copy", spec_copy },
+		{ "count_partitions", spec_count_partitions },
 		{ "disable_shortcuts", disable_shortcuts },
 		{ "dismiss_workers", dismiss_workers },
-		{ "has_lost_worker", has_lost_worker },
 		{ "has_recovery_hold", has_recovery_hold },
 		{ "is_broker_down", is_broker_down },
 		{ "label", spec_label },

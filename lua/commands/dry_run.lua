@@ -5,6 +5,7 @@ local client = require "veena.client"
 local contexts = require "veena.contexts"
 local json = require "veena.json"
 local output = require "veena.output"
+local progress = require "veena.progress"
 local term = require "veena.term"
 
 local change = {}
@@ -101,12 +102,23 @@ function change.show_would(body, what)
   end
 end
 
+---The leader may plan for seconds before it responds to a dry run.
+---@type fun(c: table, method: string, path: string, body: any, is_dry_run: boolean?): any, table
+local function send(c, method, path, body, is_dry_run)
+  if not is_dry_run then
+    return c:call(method, client.path(path, {}), body)
+  end
+  local _ <close> = setmetatable({}, { __close = progress.finish })
+  progress.begin("planning")
+  return c:call(method, client.path(path, { dry_run = "true" }), body)
+end
+
 -- A function that asks for a change: its answer is shown as JSON, by `show`, or (a dry run) by `show_would`. It returns
 -- the answer.
 function change.asker(show_would)
   return function(c, call, method, path, body, what, show)
     local dry = call.options["dry-run"]
-    local answer_body, answer = c:call(method, client.path(path, { dry_run = dry and "true" or nil }), body)
+    local answer_body, answer = send(c, method, path, body, dry)
     change.show_warnings(answer_body or {})
     output.answer(call, answer_body, answer, function()
       if dry then

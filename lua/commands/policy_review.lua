@@ -199,7 +199,7 @@ function review.require_sound(c, call, change)
     print(("checked on %d random clusters"):format(ran))
   end
   if changes_kind(change, "liveness") then
-    local trial = simulate.try(faults.try, policies, cluster)
+    local trial = simulate.try_with_progress("trying faults", faults.try, policies, cluster)
     verdicts.show_trial(trial)
     found:warn(trial.warnings)
     if trial.errors[1] then
@@ -259,7 +259,7 @@ end
 
 ---@return veena.FaultTrial
 local function try_faults(call, cluster, policies, found, limit_s)
-  local trial = simulate.try(faults.try, policies, cluster, deadline_ms(limit_s))
+  local trial = simulate.try_with_progress("trying faults", faults.try, policies, cluster, deadline_ms(limit_s))
   show_on_stderr(call, found, verdicts.show_trial, trial)
   found:warn(trial.errors)
   found:warn(trial.warnings)
@@ -275,7 +275,7 @@ local function show_effect(call, change, cluster, policies, groups, found, limit
   end
   found:warn(advice.after_simulation(policies, report))
   if ending.converged and ending.after.violations[1] then
-    found:add_cases(select(2, simulate.try(spec.audit, policies, later or final, true)))
+    found:add_cases(select(2, simulate.try_with_progress("auditing", spec.audit, policies, later or final, true)))
   end
   if ending.converged and ending.after.site_violations > report.before.site_violations then
     found:warn{ warnings.new("fewer_sites",

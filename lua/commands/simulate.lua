@@ -2,7 +2,6 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
-local files = require "veena.files"
 local folder = require "veena.policy.folder"
 local json = require "veena.json"
 local kafka = require "veena.commands.simulate_kafka"
@@ -10,6 +9,7 @@ local layout_files = require "veena.layout_files"
 local live_state = require "veena.live_state"
 local output = require "veena.output"
 local progress = require "veena.progress"
+local replace = require "veena.replace"
 local simulate_report = require "veena.commands.simulate_report"
 local spec = require "veena.spec"
 local term = require "veena.term"
@@ -44,6 +44,14 @@ local function try(f, ...)
       or tostring(result))
   end
   return result, second, third
+end
+
+---Like `try`, for long work that has nothing to count. A terminal shows its name.
+---@type fun(what: string, f: function, ...: any): any, any, any
+local function try_with_progress(what, f, ...)
+  progress.begin(what)
+  progress.show(0, 0)
+  return try(f, ...)
 end
 
 ---@param words? string[]
@@ -317,12 +325,12 @@ end
 
 local function plan_for_kafka(call, fleet, scenario, candidates, texts)
   local o = call.options
-  local plan, rest = try(kafka.begin, fleet.kafka, o, scenario, candidates, texts)
+  local plan, rest = try_with_progress("preparing", kafka.begin, fleet.kafka, o, scenario, candidates, texts)
   fleet.state = plan:describe()
   local cluster, policies = prepare(fleet, candidates, texts, o["max-moves"], scenario.brokers ~= nil)
   local result = { first = cluster, policies = policies, candidates = candidates, overrides = texts }
   result.report, result.final = run(policies, cluster, rest, {})
-  local failure = try(kafka.finish, plan, o, result)
+  local failure = try_with_progress("checking the plan", kafka.finish, plan, o, result)
   local r = result.report
   simulate_report.show(call, r, function() kafka.show_commands(plan, o, r) end)
   warn(warning_records.messages(advice.of_policies(policies)))
@@ -345,7 +353,12 @@ local function simulate(c, call)
   local brokers = read_brokers(o)
   local labels = read_labels(o.label, "label")
   local topic_labels = read_labels(o["topic-label"], "topic-label")
-  local fleet = o.from and layout_files.read(o.from, o.members, o.sizes) or download(c, o.out)
+  local fleet
+  if o.from then
+    fleet = try_with_progress("reading", layout_files.read, o.from, o.members, o.sizes)
+  else
+    fleet = download(c, o.out)
+  end
   for kind, text in pairs(single_files) do
     folder.inherit_modules(text, fleet.policies[kind])
   end
@@ -370,7 +383,11 @@ local function simulate(c, call)
     for kind, policy in pairs(policies) do
       changed[kind] = (candidates[kind] or texts[kind]) and policy
     end
-    files.write(o.out, fleet.write(final, changed, topic_labels))
+    local text = try_with_progress("writing", fleet.write, final, changed, topic_labels)
+    local is_written, problem = replace{ { path = o.out, text = text } }
+    if not is_written then
+      client.fail(EXIT.FAILED, problem)
+    end
   elseif o.out then
     io.stderr:write(("%s was not written, because the simulation did not converge\n"):format(o.out))
   end
@@ -381,6 +398,7 @@ return {
   -- For the review of a change of policies.
   KINDS = KINDS,
   try = try,
+  try_with_progress = try_with_progress,
   prepare = prepare_change,
   run_policies = run,
 

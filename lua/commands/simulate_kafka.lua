@@ -9,6 +9,7 @@ local literal = require "veena.literal"
 local new_model = require("veena.kafka.model").new
 local new_plan = require("veena.kafka.plan").new
 local output = require "veena.output"
+local progress = require "veena.progress"
 local plan_files = require "veena.kafka.plan_files"
 local read_request = require "veena.kafka.request"
 local rewrite_report = require "veena.kafka.report"
@@ -41,6 +42,7 @@ end
 
 local function warn(format, ...)
   io.stdout:flush()
+  progress.clear()
   io.stderr:write("warning: ", output.clean(format:format(...)), "\n")
 end
 

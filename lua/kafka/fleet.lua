@@ -5,6 +5,7 @@ local client = require "veena.client"
 local files = require "veena.files"
 local holders = require "veena.holders"
 local output = require "veena.output"
+local progress = require "veena.progress"
 local read_brokers = require "veena.kafka.brokers"
 local read_log_dirs = require "veena.kafka.log_dirs"
 local read_partitions = require "veena.kafka.partitions"
@@ -40,6 +41,7 @@ local function fail(where, message, ...)
 end
 
 local function warn(where, message, ...)
+  progress.clear()
   io.stderr:write("warning: ", output.clean(where .. ": " .. message:format(...)), "\n")
 end
 

@@ -17,6 +17,7 @@
 #include "cli/cli.h"
 #include "cli/connect.h"
 #include "cli/pool.h"
+#include "cli/progress.h"
 #include "control/sandbox/lua_value.h"
 
 #define HANDLE_TYPE "veena.http.handle"
@@ -114,6 +115,7 @@ static int on_progress(void *arg, curl_off_t total, curl_off_t now, curl_off_t u
 	(void)now;
 	(void)up_total;
 	(void)up_now;
+	progress_tick();
 	return cli_is_interrupted();
 }
 

@@ -12,6 +12,7 @@
 #include "base/embed.h"
 #include "cli/cli.h"
 #include "cli/pid1.h"
+#include "cli/progress.h"
 #include "control/testkit/spec.h"
 #include "model/topic_options.h"
 #include "service/errors.h"
@@ -145,6 +146,12 @@ static int open_topic_options(lua_State *L)
 	return 1;
 }
 
+static int poll_user(lua_State *L)
+{
+	progress_tick();
+	return cli_raise_if_interrupted(L);
+}
+
 struct arguments {
 	int argc;
 	char **argv;
@@ -155,6 +162,7 @@ static int run_main(lua_State *L)
 	const struct arguments *a = lua_touserdata(L, 1);
 	luaL_openlibs(L);
 	add_searcher(L);
+	spec_set_poll(L, poll_user);
 	preload(L, "veena.http", cli_open_http);
 	preload(L, "veena.json", cli_open_json);
 	preload(L, "veena.term", cli_open_term);

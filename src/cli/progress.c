@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <lauxlib.h>
 #include <math.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -97,6 +98,14 @@ static void add_speed(struct line *l, const struct progress *p)
 const char *progress_text(char out[PROGRESS_TEXT], const struct progress *p)
 {
 	struct line l = { .out = out };
+	if (!p->unit[0] && p->all == 0 && p->done == 0) {
+		add(&l, "%.80s...", p->what);
+		if (p->elapsed_ms >= RATE_AFTER_MS) {
+			add(&l, " ");
+			add_time(&l, p->elapsed_ms / 1000);
+		}
+		return out;
+	}
 	add(&l, "%.80s: ", p->what);
 	add_amount(&l, p);
 	add_speed(&l, p);
@@ -105,37 +114,69 @@ const char *progress_text(char out[PROGRESS_TEXT], const struct progress *p)
 
 /* ---- on the terminal ---- */
 
+static const char wipe[] = "\r\033[K";
 static struct progress now;
-static bool is_shown, has_line;
+static bool is_shown, has_line, has_handler;
 static uint64_t begun_ms, next_ms;
+
+/* The signal still ends the process at once, whatever it is doing. */
+static void wipe_and_die(int number)
+{
+	(void)!write(STDERR_FILENO, wipe, sizeof(wipe) - 1);
+	(void)raise(number);
+}
+
+/* The REPL and the offline commands handle Ctrl-C themselves, and then end the line in the usual way. */
+static void wipe_on_interrupt(void)
+{
+	const struct sigaction action = { .sa_handler = wipe_and_die, .sa_flags = (int)SA_RESETHAND };
+	struct sigaction before;
+	if (!has_handler && sigaction(SIGINT, NULL, &before) == 0 && before.sa_handler == SIG_DFL)
+		has_handler = sigaction(SIGINT, &action, NULL) == 0;
+}
+
+static void clear_line(void)
+{
+	if (has_line)
+		fputs(wipe, stderr);
+	if (has_handler)
+		(void)signal(SIGINT, SIG_DFL);
+	has_line = has_handler = false;
+	next_ms = 0;
+}
 
 void progress_begin(const char *what, const char *unit)
 {
+	clear_line();
 	now = (struct progress){ .what = what, .unit = unit };
 	is_shown = isatty(STDERR_FILENO);
-	has_line = false;
 	begun_ms = clock_mono_ms();
-	next_ms = 0;
 }
 
 void progress_show(uint64_t done, uint64_t all)
 {
+	now.done = done;
+	now.all = all;
 	if (!is_shown || clock_mono_ms() < next_ms)
 		return;
 	char text[PROGRESS_TEXT];
-	now.done = done;
-	now.all = all;
 	now.elapsed_ms = clock_mono_ms() - begun_ms;
 	next_ms = clock_mono_ms() + SHOWN_EVERY_MS;
+	wipe_on_interrupt();
 	has_line = true;
 	fprintf(stderr, "\r%s\033[K", progress_text(text, &now));
 }
 
+void progress_tick(void)
+{
+	if (is_shown && (has_line || clock_mono_ms() - begun_ms >= RATE_AFTER_MS))
+		progress_show(now.done, now.all);
+}
+
 void progress_end(void)
 {
-	if (has_line)
-		fputs("\r\033[K", stderr);
-	has_line = is_shown = false;
+	clear_line();
+	is_shown = false;
 }
 
 /* ---- Lua ---- */
@@ -162,6 +203,14 @@ static int lua_show(lua_State *L)
 	return 0;
 }
 
+/* Makes space for a message. The next update shows the line again. */
+static int lua_clear(lua_State *L)
+{
+	(void)L;
+	clear_line();
+	return 0;
+}
+
 static int lua_finish(lua_State *L)
 {
 	(void)L;
@@ -184,8 +233,8 @@ static int lua_text(lua_State *L)
 int cli_open_progress(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
-		{ "begin", lua_begin }, { "show", lua_show }, { "finish", lua_finish },
-		{ "text", lua_text },   { NULL, NULL },
+		{ "begin", lua_begin }, { "show", lua_show },   { "finish", lua_finish },
+		{ "text", lua_text },   { "clear", lua_clear }, { NULL, NULL },
 	};
 	luaL_newlib(L, functions);
 	return 1;

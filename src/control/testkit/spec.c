@@ -11,6 +11,7 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <lauxlib.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -76,10 +77,8 @@ static int cluster_gc(lua_State *L)
 	}
 	if (!c->is_borrowed)
 		fsm_reports_free(c->view.reports);
-	if (c->path)
-		unlink(c->path);
-	mem_free(c->path);
 	worklists_clear(&c->worklists);
+	worklists_clear(&c->audited);
 	survey_cache_clear(&c->surveys);
 	arena_fini(&c->arena);
 	arena_fini(&c->scratch);
@@ -107,6 +106,22 @@ struct spec_cluster *spec_push_cluster(lua_State *L)
 }
 
 /* ---- what the files share ---- */
+
+static const char poll_key;
+
+void spec_set_poll(lua_State *L, lua_CFunction poll)
+{
+	lua_pushcfunction(L, poll);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &poll_key);
+}
+
+void spec_poll(lua_State *L)
+{
+	if (lua_rawgetp(L, LUA_REGISTRYINDEX, &poll_key) == LUA_TFUNCTION)
+		lua_call(L, 0, 0);
+	else
+		lua_pop(L, 1);
+}
 
 void spec_check_fields(lua_State *L, int index, const char *what, const char *const *names)
 {
@@ -199,36 +214,49 @@ void spec_add_entry(struct spec_cluster *c, struct slab *entry)
 
 /* ---- building the state ---- */
 
-void spec_open_store(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, raft_index applied)
+/* The file has a name only during this call. */
+static int open_scratch_file(struct spec_cluster *c, const struct spec_cluster *from, raft_index applied, struct err *e)
 {
 	const char *dir = getenv("TMPDIR");
-	struct store_space space = { 0 };
-	if (from && from->is_borrowed)
-		store_get_space(fsm_store(from->fsm), &space);
-	if (space.used_bytes > SPEC_COPY_MAX)
-		luaL_error(L, "the state is too large to copy for a trial run (%I bytes)",
-		           (LUAI_UACINT)space.used_bytes);
-	c->path = mem_strdup(arena_printf(&c->arena, "%s/veena-spec-XXXXXX", dir && *dir ? dir : "/tmp"));
-	const int fd = mkstemp(c->path);
-	if (fd < 0)
-		luaL_error(L, "cannot create a temporary file at %s", c->path);
-	struct err e;
-	const int rc = from ? store_copy(fsm_store(from->fsm), c->path, &e) : 0;
-	close(fd);
-	if (rc != 0)
-		luaL_error(L, "%s", e.msg);
+	char *path = mem_strdup(arena_printf(&c->arena, "%s/veena-spec-XXXXXX", dir && *dir ? dir : "/tmp"));
 	const struct fsm_options o = {
-		.store = { .scratch = c->path, .map_bytes = 1u << 30 },
+		.store = { .scratch = path, .map_bytes = 1u << 30 },
 		.start_index = applied,
 		.changes_bytes = 1u << 20,
 		.ignores_pauses = true,
 		.describes_workers = c->is_of_workers,
 	};
-	if (fsm_open(&o, &c->fsm, &e) != 0)
+	const int fd = mkstemp(path);
+	int rc = fd < 0 ? err_set(e, ERR_IO, "cannot create a temporary file at %s", path) : 0;
+	if (fd >= 0) {
+		rc = from ? store_copy(fsm_store(from->fsm), path, e) : 0;
+		close(fd);
+		if (rc == 0)
+			rc = fsm_open(&o, &c->fsm, e);
+		unlink(path);
+	}
+	mem_free(path);
+	return rc;
+}
+
+void spec_open_store(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, raft_index applied)
+{
+	struct store_space space = { 0 };
+	sigset_t interrupt, before;
+	struct err e;
+	if (from && from->is_borrowed)
+		store_get_space(fsm_store(from->fsm), &space);
+	if (space.used_bytes > SPEC_COPY_MAX)
+		luaL_error(L, "the state is too large to copy for a trial run (%I bytes)",
+		           (LUAI_UACINT)space.used_bytes);
+	/* Ctrl-C waits, because it would leave the file behind. */
+	sigemptyset(&interrupt);
+	sigaddset(&interrupt, SIGINT);
+	(void)pthread_sigmask(SIG_BLOCK, &interrupt, &before);
+	const int rc = open_scratch_file(c, from, applied, &e);
+	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	if (rc != 0)
 		luaL_error(L, "%s", e.msg);
-	unlink(c->path);
-	mem_free(c->path);
-	c->path = NULL;
 	fsm_reader_init(&c->reader, c->fsm);
 }
 

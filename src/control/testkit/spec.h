@@ -7,5 +7,7 @@
 #include <lua.h>
 
 int luaopen_veena_spec(lua_State *L);
+/* Long calls of the module call `poll` now and then, without arguments. An error that it raises ends the call. */
+void spec_set_poll(lua_State *L, lua_CFunction poll);
 
 #endif /* CONTROL_TESTKIT_SPEC_H */

@@ -41,7 +41,6 @@ struct spec_placements {
 
 /* Everything behind one `c`. Freed by the userdata's __gc, which the view object keeps alive as its user value. */
 struct spec_cluster {
-	char *path; /* of the scratch store while it has a name */
 	struct fsm *fsm;
 	struct fsm_reader reader;
 	struct arena arena;       /* what the view borrows */
@@ -61,6 +60,7 @@ struct spec_cluster {
 	struct view_server servers[SPEC_SERVERS_MAX];
 	struct cluster_view view;
 	struct worklists worklists;
+	struct worklists audited; /* during veena.audit */
 	struct survey_cache surveys;
 	const struct cluster_view *origin; /* during c:with: the cluster that is changed */
 	bool ignore_unknown;               /* skip unknown fields and settings: a server wrote the description */
@@ -85,6 +85,7 @@ LUA_JUMPS void spec_check_fields(lua_State *L, int index, const char *what, cons
 LUA_JUMPS void spec_check_record(lua_State *L, const struct spec_cluster *c, int index, const char *what,
                                  const char *const *names);
 LUA_JUMPS struct spec_cluster *spec_check_cluster(lua_State *L, int arg);
+LUA_JUMPS void spec_poll(lua_State *L); /* see spec_set_poll */
 
 /* A cluster is made in steps: pushed, given commands, a store (a fresh one where everything up to `applied` counts as
  * applied, or a copy of another's), the commands applied, the view opened. */
@@ -243,6 +244,9 @@ LUA_JUMPS int spec_functions(lua_State *L);
 
 LUA_JUMPS void spec_push_lines(lua_State *L, struct str text); /* as a list */
 LUA_JUMPS int spec_try(lua_State *L);
+
+/* ---- spec_audit.c ---- */
+
 /* veena.audit(policies, cluster, with_list): on request, the second result is the `list` of struct violations. */
 LUA_JUMPS int spec_audit(lua_State *L);
 

@@ -19,6 +19,7 @@
 #include "model/rules.h"
 #include "model/topic_options.h"
 
+#define ITEMS_PER_POLL 1024
 #define USUAL_FIELDS 8 /* of a described record */
 
 /* Moves the named fields of the table on top, one by one, into a fresh table that is left on top of it. */
@@ -547,6 +548,8 @@ LUA_JUMPS void spec_each(lua_State *L, struct spec_cluster *c, int table, const 
 			        sizeof(struct spec_source));
 			add(L, c);
 			lua_settop(L, list);
+			if (i % ITEMS_PER_POLL == 0)
+				spec_poll(L);
 		}
 		if (lua_next(L, list)) { /* the nil that ended the loop is the first key */
 			if (!lua_isinteger(L, -2))

@@ -4,7 +4,6 @@
 
 #include "base/mem.h"
 #include "control/calls/admission.h"
-#include "control/calls/audit.h"
 #include "control/calls/failover.h"
 #include "control/calls/liveness.h"
 #include "control/calls/place.h"
@@ -544,70 +543,6 @@ static LUA_JUMPS void try_goals(lua_State *L, struct trial *t)
 	for (int i = TRY_POLICY; i <= TRY_ARGS; i++)
 		lua_pushvalue(L, i);
 	lua_call(L, TRY_ARGS, 1);
-}
-
-static LUA_JUMPS void push_violations(lua_State *L, const struct view_audit *audit)
-{
-	push_new_list(L);
-	for (size_t i = 0; i < audit->found.count; i++) {
-		const struct violation *rule = &audit->found.goals[i];
-		lua_createtable(L, 0, 4);
-		lua_set_str(L, "goal", str_of(rule->goal));
-		lua_set_integer(L, "partitions", (int64_t)rule->partitions);
-		lua_set_str(L, "example", str_of(rule->example));
-		lua_rawseti(L, -2, (lua_Integer)i + 1);
-	}
-}
-
-/* It starts from an empty worklist, so that it examines every partition. */
-static int audit_all(struct spec_policy *p, struct cluster_view view, struct view_audit *audit, struct buf *list)
-{
-	struct worklists worklists = { 0 };
-	struct sandbox_fault fault;
-	int rc = 0;
-	view.worklists = &worklists;
-	*audit = (struct view_audit){ .found.list = list };
-	if (list)
-		buf_clear(list);
-	while (rc == 0 && !audit->is_complete)
-		rc = audit_call(p->set, false, &view, audit, &fault);
-	worklists_clear(&worklists);
-	return rc;
-}
-
-int spec_audit(lua_State *L)
-{
-	enum { POLICIES = 1, CLUSTER, REBALANCE, PLACEMENT, LAYOUT, SHIPPED };
-	luaL_checktype(L, POLICIES, LUA_TTABLE);
-	struct spec_cluster *cluster = spec_check_cluster(L, CLUSTER);
-	/* The cluster owns this scratch buffer, so an error cannot leak it. */
-	struct buf *list = lua_toboolean(L, CLUSTER + 1) ? &cluster->json : NULL;
-	lua_settop(L, CLUSTER);
-	struct cluster_view view = cluster->view;
-	lua_getfield(L, POLICIES, "rebalance");
-	lua_getfield(L, POLICIES, "placement");
-	lua_getfield(L, POLICIES, "layout");
-	spec_push_function(L, "veena.spec", "shipped");
-	lua_pushliteral(L, "rebalance");
-	lua_call(L, 1, 1);
-	spec_use_placement(L, PLACEMENT, &view);
-	spec_use_layout(L, LAYOUT, &view);
-	struct spec_policy *shipped = lua_touserdata(L, SHIPPED);
-	struct spec_policy *p = lua_isnil(L, REBALANCE) ? shipped : luaL_checkudata(L, REBALANCE, SPEC_POLICY_TYPE);
-	struct view_audit *audit = lua_newuserdatauv(L, sizeof(*audit), 0);
-	p = audit_is_supported(&p->trial.text) ? p : shipped;
-	while (audit_all(p, view, audit, list) != 0) {
-		spec_end_call(L, p);
-		if (p == shipped)
-			return luaL_error(L, "the state could not be read");
-		p = shipped;
-	}
-	spec_end_call(L, p);
-	push_violations(L, audit);
-	if (!list)
-		return 1;
-	lua_pushstring(L, buf_cstr(list));
-	return 2;
 }
 
 /* ---- the whole ---- */

@@ -219,6 +219,7 @@ static LUA_JUMPS int turn(lua_State *L)
 	lua_settop(L, AT_OPTIONS);
 	if (c->is_borrowed)
 		return luaL_error(L, "cannot modify a node's live state");
+	spec_poll(L);
 	spec_drop_entries(c); /* of a step that was refused */
 	if (!c->leader) {
 		c->leader = spec_leader_new(c, PLAN_WINDOW);

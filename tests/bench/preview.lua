@@ -216,4 +216,29 @@ measure.part("live", LIVE, function(c)
 	end)
 end)
 
+-- Half of the brokers have the disks that one topic asks for, so the review must find and move half of its replicas.
+measure.part("review", LIVE, function(c)
+	tasks.run(function()
+		c:start()
+		local node, fleet = c:leader(), brokers.start(c, brokers.list(BROKERS).all)
+		fleet:call("create", PARTITIONS // 100, 100, 3)
+		for number = 1, BROKERS // 2 do
+			node:patch(("/v1/cluster/members/b%04d"):format(number), { labels = { disk = "ssd" } }, 200)
+		end
+		node:patch("/v1/topics/topic-000001", { labels = { disk = "ssd" } }, 200)
+		brokers.settle(fleet, 60)
+		inputs.write(c.dir .. "/layout.lua", inputs.layout('p.labels.disk == "ssd" and m.tags.disk ~= "ssd"'))
+		local row = compare("the review of a push", function(side)
+			local command = table.concat(datanodes.command(c, COMMANDS[side], "admin"), " ")
+			local figures = run_to_success(c, ("%s policy push layout %s/layout.lua --dry-run"):format(command, c.dir))
+			local review = harness.read(c.dir .. "/err")
+			local is_cut_short = review:find("the review ended") or review:find("the review failed")
+			figures["reviews cut short"] = is_cut_short and 1 or 0
+			assert(is_cut_short or review:find("moves +%d"), review)
+			return figures
+		end)
+		measure.goal_most(row.title .. ": reviews cut short", row.new["reviews cut short"], 0)
+	end)
+end)
+
 measure.finish()

@@ -30,26 +30,32 @@ local function encode_log_dirs(p, ids)
   return ('"log_dirs":%s,'):format(json.encode_sorted(dirs))
 end
 
--- The reader has checked that a topic's name has no character that JSON escapes.
-local function encode_partition(p, change, numbers)
-  local shape = change or p
-  local replicas = {}
-  local observers = {}
-  for k, id in ipairs(shape.replicas) do
-    replicas[k] = numbers[id]
-    if shape.observers[id] then
-      table.insert(observers, numbers[id])
+local function join_numbers(ids, numbers)
+  local list = {}
+  for k, id in ipairs(ids) do
+    list[k] = numbers[id]
+  end
+  return table.concat(list, ",")
+end
+
+-- Returns the fields that few partitions have, each followed by a comma.
+local function encode_optional(p, shape, numbers)
+  local fields = ""
+  if p.log_dirs then
+    fields = encode_log_dirs(p, shape.replicas)
+  end
+  if next(shape.observers) then
+    local observers = {}
+    for _, id in ipairs(shape.replicas) do
+      if shape.observers[id] then
+        table.insert(observers, id)
+      end
+    end
+    if observers[1] then
+      fields = ('%s"observers":[%s],'):format(fields, join_numbers(observers, numbers))
     end
   end
-  local optional = ""
-  if p.log_dirs then
-    optional = encode_log_dirs(p, shape.replicas)
-  end
-  if observers[1] then
-    optional = ('%s"observers":[%s],'):format(optional, table.concat(observers, ","))
-  end
-  return ('{%s"partition":%d,"replicas":[%s],"topic":"%s"}'):format(optional, p.partition, table.concat(replicas, ","),
-    p.topic)
+  return fields
 end
 
 ---@param plan veena.KafkaPlan
@@ -58,8 +64,14 @@ end
 ---@return string
 function reassignment.encode(plan, partitions, change_of)
   local numbers, lines = reassignment.number_brokers(plan.brokers), {}
+  local joined = {} -- Many partitions share their list of replicas.
   for i, p in ipairs(partitions) do
-    lines[i] = encode_partition(p, change_of[p], numbers)
+    local shape = change_of[p] or p
+    local ids = shape.replicas
+    joined[ids] = joined[ids] or join_numbers(ids, numbers)
+    -- The reader has checked that a topic's name has no character that JSON escapes.
+    lines[i] = ('{%s"partition":%d,"replicas":[%s],"topic":"%s"}'):format(encode_optional(p, shape, numbers),
+      p.partition, joined[ids], p.topic)
   end
   return ('{"version":1,"partitions":[\n%s\n]}\n'):format(table.concat(lines, ",\n"))
 end

@@ -13,17 +13,21 @@ local name_of = text.name_of
 local function add_availability(score, plan, change_of, state_of)
   score.offline_partitions, score.below_min_in_sync_partitions = {}, {}
   score.under_replicated, score.unclean_elections = 0, 0
+  local size_of = setmetatable({}, { __index = function(sizes, set) -- Many partitions share their sets.
+    sizes[set] = availability.count(set)
+    return sizes[set]
+  end })
   for _, topic in ipairs(plan.fleet.topics) do
     for _, p in ipairs(topic.partitions) do
       local state, shape = state_of(p), change_of[p] or p
-      local in_sync = availability.count(state.in_sync)
+      local in_sync = size_of[state.in_sync]
       if not state.leader then
         table.insert(score.offline_partitions, name_of(p))
       end
       if in_sync < plan:minimum(p) then
         table.insert(score.below_min_in_sync_partitions, name_of(p))
       end
-      if in_sync < #shape.replicas - availability.count(shape.observers) then
+      if in_sync < #shape.replicas - size_of[shape.observers] then
         score.under_replicated = score.under_replicated + 1
       end
       if state.is_unclean then

@@ -43,36 +43,36 @@ struct address {
 	uint64_t epoch;
 };
 
-static LUA_JUMPS void add_in_sync(lua_State *L, struct spec_cluster *c, const struct address *at, struct str id)
+static void add_in_sync(struct spec_cluster *c, const struct address *at, struct str id)
 {
-	spec_add_command(L, c, CMD_IN_SYNC_CHANGE,
-	                 &(struct cmd_in_sync_change){ at->topic, at->topic_id, at->partition, at->epoch, id, true });
+	entry_builder_add(&c->builder, CMD_IN_SYNC_CHANGE,
+	                  &(struct cmd_in_sync_change){ at->topic, at->topic_id, at->partition, at->epoch, id, true });
 }
 
-static LUA_JUMPS void add_removal(lua_State *L, struct spec_cluster *c, const struct address *at, struct str id)
+static void add_removal(struct spec_cluster *c, const struct address *at, struct str id)
 {
-	spec_add_command(L, c, CMD_REPLICAS_CHANGE,
-	                 &(struct cmd_replicas_change){ at->topic, at->topic_id, at->partition, at->epoch, STR_LIT(""),
-	                                                id, STR_LIT("") });
+	entry_builder_add(&c->builder, CMD_REPLICAS_CHANGE,
+	                  &(struct cmd_replicas_change){ at->topic, at->topic_id, at->partition, at->epoch, STR_LIT(""),
+	                                                 id, STR_LIT("") });
 }
 
 /* Hooks see the replicas in their stored order, so all followers leave, and the new ones join in the given order. */
-static LUA_JUMPS void replace_replicas(lua_State *L, struct spec_cluster *c, struct address at,
-                                       const struct fsm_replicas *old, struct str_list ids)
+static void replace_replicas(struct spec_cluster *c, struct address at, const struct fsm_replicas *old,
+                             struct str_list ids)
 {
 	const struct str old_leader = old->items[0].id;
 	for (size_t i = 1; i < old->count; i++)
-		add_removal(L, c, &at, old->items[i].id);
+		add_removal(c, &at, old->items[i].id);
 	if (!str_eq(old_leader, ids.items[0])) {
-		add_in_sync(L, c, &at, ids.items[0]);
-		spec_add_command(L, c, CMD_LEADER_CHANGE,
-		                 &(struct cmd_leader_change){ at.topic, at.topic_id, at.partition, at.epoch,
-		                                              ids.items[0], false, STR_LIT("") });
+		add_in_sync(c, &at, ids.items[0]);
+		entry_builder_add(&c->builder, CMD_LEADER_CHANGE,
+		                  &(struct cmd_leader_change){ at.topic, at.topic_id, at.partition, at.epoch,
+		                                               ids.items[0], false, STR_LIT("") });
 		at.epoch++;
-		add_removal(L, c, &at, old_leader);
+		add_removal(c, &at, old_leader);
 	}
 	for (size_t i = 1; i < ids.count; i++)
-		add_in_sync(L, c, &at, ids.items[i]);
+		add_in_sync(c, &at, ids.items[i]);
 }
 
 static LUA_JUMPS void reassign_partition(lua_State *L, struct spec_cluster *c, const struct fsm_topic *t,
@@ -89,13 +89,13 @@ static LUA_JUMPS void reassign_partition(lua_State *L, struct spec_cluster *c, c
 	    fsm_get_replicas_of(c->view.txn, t, (uint32_t)at.partition, &old) != 0 || (old.count == 0 && count > 1))
 		luaL_error(L, "cannot reassign %s/%d", at.topic.p, (int)at.partition);
 	at.epoch = old.epoch;
-	spec_add_command(L, c, CMD_PARTITION_PIN,
-	                 &(struct cmd_partition_pin){ at.topic, at.partition, at.topic_id, false });
+	entry_builder_add(&c->builder, CMD_PARTITION_PIN,
+	                  &(struct cmd_partition_pin){ at.topic, at.partition, at.topic_id, false });
 	if (old.count > 0)
-		replace_replicas(L, c, at, &old, (struct str_list){ ids, count });
+		replace_replicas(c, at, &old, (struct str_list){ ids, count });
 	else
-		spec_add_command(
-		    L, c, CMD_PARTITION_ASSIGN,
+		entry_builder_add(
+		    &c->builder, CMD_PARTITION_ASSIGN,
 		    &(struct assignment){ .topic = at.topic, .partition = at.partition, .owner_id = ids[0] });
 }
 
@@ -104,12 +104,12 @@ static LUA_JUMPS void set_counts(lua_State *L, struct spec_cluster *c, const str
 	const struct opt_i64 replicas = { .value = read_integer(L, "replicas"), .set = true };
 	const int64_t min_in_sync = read_integer(L, "min_in_sync");
 	/* The minimum may never exceed the replicas, whether they rise or fall. */
-	spec_add_command(L, c, CMD_TOPIC_DURABILITY,
-	                 &(struct cmd_topic_durability){ at->topic, at->topic_id, 1, false });
-	spec_add_command(L, c, CMD_TOPIC_REPLICAS,
-	                 &(struct cmd_topic_replicas){ at->topic, at->topic_id, .replicas = replicas });
-	spec_add_command(L, c, CMD_TOPIC_DURABILITY,
-	                 &(struct cmd_topic_durability){ at->topic, at->topic_id, min_in_sync, false });
+	entry_builder_add(&c->builder, CMD_TOPIC_DURABILITY,
+	                  &(struct cmd_topic_durability){ at->topic, at->topic_id, 1, false });
+	entry_builder_add(&c->builder, CMD_TOPIC_REPLICAS,
+	                  &(struct cmd_topic_replicas){ at->topic, at->topic_id, .replicas = replicas });
+	entry_builder_add(&c->builder, CMD_TOPIC_DURABILITY,
+	                  &(struct cmd_topic_durability){ at->topic, at->topic_id, min_in_sync, false });
 }
 
 int spec_reassign(lua_State *L)
@@ -132,6 +132,7 @@ int spec_reassign(lua_State *L)
 			reassign_partition(L, c, &t, at);
 		else
 			set_counts(L, c, &at);
+		spec_end_entry(L, c);
 		lua_settop(L, AT_LIST);
 	}
 	spec_apply_added(L, c);

@@ -18,7 +18,7 @@ Model.__index = Model
 local model = {}
 
 -- The collector does not see the memory and the file of a cluster, so it would let hundreds of old ones pile up.
-local CLUSTER_KIB = 4096
+local CLUSTER_KIB = 1024
 
 ---@param plan veena.KafkaPlan with the simulation's result
 ---@param cluster table as `plan:describe()` described it; the model changes it in place

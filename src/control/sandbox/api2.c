@@ -253,6 +253,7 @@ void api2_push_globals(lua_State *L)
 	keys_add(L, 2);
 	add_libraries(L);
 	add_restrictions(L);
+	read_only_init(L);
 
 	lua_pushliteral(L, "");
 	lua_getmetatable(L, -1);

@@ -104,8 +104,8 @@ void sandbox_refund_time(lua_State *L, uint64_t ns)
 
 static void set_hook(struct sandbox *sb)
 {
-	const int mask =
-	    LUA_MASKCOUNT | (sb->run.uses_metatables ? LUA_MASKCALL : 0) | (coverage_is_on() ? LUA_MASKLINE : 0);
+	const bool watches_calls = sb->run.uses_metatables || sb->run.is_read_only;
+	const int mask = LUA_MASKCOUNT | (watches_calls ? LUA_MASKCALL : 0) | (coverage_is_on() ? LUA_MASKLINE : 0);
 	lua_sethook(sb->L, budget_hook, sb->run.is_trusted && !sb->run.wants_location ? 0 : mask,
 	            sb->run.wants_location ? 1 : sb->run.interval);
 }
@@ -121,6 +121,8 @@ void budget_hook(lua_State *L, lua_Debug *ar)
 	}
 	if (ar->event == LUA_HOOKCOUNT)
 		sb->run.instructions += (uint64_t)lua_gethookcount(L);
+	else if (sb->run.is_read_only)
+		read_only_check_call(L, ar);
 	if (sb->run.wants_location) {
 		sb->run.wants_location = false;
 		sandbox_record_location(L);
@@ -171,6 +173,13 @@ void budget_end_trust(struct sandbox *sb)
 	watchdog_watch(NULL);
 	sb->run.is_trusted = false;
 	sb->run.interval = sb->run.interval < CHECK_INTERVAL ? sb->run.interval : CHECK_INTERVAL;
+	set_hook(sb);
+}
+
+void budget_set_read_only(struct sandbox *sb, bool is_read_only)
+{
+	budget_end_trust(sb);
+	sb->run.is_read_only = is_read_only;
 	set_hook(sb);
 }
 

@@ -144,6 +144,12 @@ LUA_JUMPS void sandbox_check_results(lua_State *L, int count);
 LUA_JUMPS bool sandbox_pcall(lua_State *L, int nargs, int nresults);
 /* Like sandbox_pcall, but an error leaves its message on the stack, and its location is kept for the function below. */
 LUA_JUMPS bool sandbox_pcall_traced(lua_State *L, int nargs, int nresults);
+/* Like sandbox_pcall with one result, but the call fails before it enters a function that could have an effect: one
+ * that assigns to a table or an upvalue, or a C function other than a few pure ones of the library. */
+LUA_JUMPS bool sandbox_call_read_only(lua_State *L, int nargs);
+/* Replaces the `count` values on top with a table whose keys include every table that a read-only call can reach from
+ * them. `hash` changes if anything in that state does. False if the state is too large, and both are incomplete. */
+LUA_JUMPS bool sandbox_push_reachable(lua_State *L, int count, uint64_t *hash);
 /* Fills a runtime fault with the message, the run's last log lines, and the location of its last traced error. */
 void sandbox_describe_error(lua_State *L, const char *message, struct sandbox_fault *fault);
 /* For host functions: from now on `require` looks there, and each `arg` has its own globals and loaded modules. Returns

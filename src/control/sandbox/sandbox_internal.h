@@ -42,6 +42,7 @@ struct run {
 	bool wants_location;
 	bool uses_metatables;
 	bool was_refunded;
+	bool is_read_only; /* inside sandbox_call_read_only */
 	bool is_trusted; /* the watchdog replaces the instruction hook */
 
 	unsigned apis; /* bit N is set once a chunk of API N is loaded */
@@ -96,6 +97,7 @@ LUA_JUMPS void budget_hook(lua_State *L, lua_Debug *ar);
 _Noreturn void budget_abort(struct sandbox *sb, enum limit limit);
 void budget_describe(const struct run *run, char *out, size_t cap);
 LUA_JUMPS void budget_enable_metatables(lua_State *L);
+void budget_set_read_only(struct sandbox *sb, bool is_read_only);
 uint64_t budget_table_serial(lua_State *L, int index); /* tables are numbered in order of creation */
 
 /* ---- watchdog.c ---- */
@@ -103,6 +105,11 @@ uint64_t budget_table_serial(lua_State *L, int index); /* tables are numbered in
 bool watchdog_start(struct watchdog *w); /* for the calling thread; false if the system has no timer for it */
 void watchdog_stop(struct watchdog *w);
 void watchdog_watch(lua_State *L); /* the state to interrupt on this thread, or NULL */
+
+/* ---- read_only.c ---- */
+
+LUA_JUMPS void read_only_init(lua_State *L); /* with the globals of API 2 on top, before any script has run */
+LUA_JUMPS void read_only_check_call(lua_State *L, lua_Debug *ar); /* for the hook; raises to refuse the function */
 
 /* ---- loader.c ---- */
 

@@ -1,4 +1,5 @@
 /* Compact bulk reads for balancing policies: every member's counters, a member's partitions, a topic's members. */
+#include <math.h>
 #include <string.h>
 
 #include "control/sandbox/lua_value.h"
@@ -372,6 +373,48 @@ static LUA_JUMPS int view_loads(lua_State *L)
 	return 1;
 }
 
+/* Adds the range of the metric to the entry of holdings() on top. */
+static LUA_JUMPS void weigh_topic(lua_State *L, const struct cluster_view *v, struct str metric, double unreported)
+{
+	const int entry = lua_gettop(L);
+	const lua_Integer count = (lua_Integer)lua_rawlen(L, entry);
+	struct fsm_topic t = { 0 };
+	uint64_t key = 0;
+	double least = HUGE_VAL, most = -HUGE_VAL;
+	view_charge(v, L, VIEW_LOOKUP_WORK + 2 * (uint64_t)count);
+	luaL_argcheck(L, lua_getfield(L, entry, "topic") == LUA_TSTRING, 2, "must be a result of holdings");
+	struct held row = { .topic = view_check_name(L, -1) };
+	luaL_argcheck(L, rule_stored_topic_name(row.topic), 2, "must be a result of holdings");
+	for (lua_Integer i = 1; i <= count; i++) {
+		double value;
+		lua_rawgeti(L, entry, i);
+		row.partition = (uint32_t)lua_tointeger(L, -1);
+		lua_pop(L, 1);
+		if (!get_held_stat(L, v, &row, metric, &t, &key, &value))
+			value = unreported;
+		least = fmin(least, value);
+		most = fmax(most, value);
+	}
+	lua_settop(L, entry);
+	set_number(L, "lightest", least);
+	set_number(L, "heaviest", most);
+}
+
+/* weigh(holdings, metric, unreported) sets `lightest` and `heaviest` in each entry. */
+static LUA_JUMPS int view_weigh(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct str metric = view_check_name(L, 3);
+	const double unreported = luaL_checknumber(L, 4);
+	luaL_checktype(L, 2, LUA_TTABLE);
+	for (lua_Integer i = 1; lua_rawgeti(L, 2, i) == LUA_TTABLE; i++) {
+		weigh_topic(L, v, metric, unreported);
+		lua_pop(L, 1);
+		arena_reset(v->scratch);
+	}
+	return 0;
+}
+
 static void count_holder(const struct fsm_members *members, struct str id, uint32_t *counts)
 {
 	const struct fsm_member *m = id.len ? fsm_members_find(members, id) : NULL;
@@ -427,15 +470,8 @@ static LUA_JUMPS int view_holders(lua_State *L)
 }
 
 const luaL_Reg view_bulk_methods[] = {
-	{ "find", view_find },
-	{ "fleet", view_fleet },
-	{ "holdings", view_holdings },
-	{ "holders", view_holders },
-	{ "lightest", view_lightest },
-	{ "loads", view_loads },
-	{ "overview", view_overview },
-	{ "survey", view_survey },
-	{ "shortlist", view_shortlist },
-	{ "protects", view_protects },
-	{ NULL, NULL },
+	{ "find", view_find },           { "fleet", view_fleet },       { "holdings", view_holdings },
+	{ "holders", view_holders },     { "lightest", view_lightest }, { "loads", view_loads },
+	{ "weigh", view_weigh },         { "overview", view_overview }, { "survey", view_survey },
+	{ "shortlist", view_shortlist }, { "protects", view_protects }, { NULL, NULL },
 };

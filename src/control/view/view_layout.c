@@ -3,6 +3,7 @@
  * The layout has its own modules and globals, and pays from the caller's budget. `in_layout` stays set if its code ends
  * the run, so that the host can record the fault against it. */
 #include <lauxlib.h>
+#include <string.h>
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
@@ -57,6 +58,42 @@ static LUA_JUMPS int view_try_layout(lua_State *L)
 	return call_layout(L, true);
 }
 
+/* try_read_only(f, ...) returns true and the result of the call, or false if it has failed or could have had an effect.
+ * It is no call of the layout, because nothing can show that it has happened. */
+static LUA_JUMPS int view_try_read_only(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_at(L, 1);
+	luaL_argcheck(L, v && v->sb, 1, "has no sandbox");
+	luaL_checktype(L, 2, LUA_TFUNCTION);
+	lua_pushboolean(L, sandbox_call_read_only(L, lua_gettop(L) - 2));
+	lua_replace(L, 1);
+	return lua_gettop(L);
+}
+
+/* reachable(last, ...) returns the instructions that it took, and the set of the tables that a read-only call can reach
+ * from the values, unless they are too many. The set is `last`, an earlier result, if nothing in that state has
+ * changed. The hash stays hidden in the set, because it depends on addresses. */
+static LUA_JUMPS int view_reachable(lua_State *L)
+{
+	const int last = 2, set = 3;
+	const struct cluster_view *v = cluster_view_check(L);
+	uint64_t hash;
+	luaL_argcheck(L, v->sb, 1, "has no sandbox");
+	luaL_checkany(L, set);
+	const uint64_t before = sandbox_instructions(v->sb);
+	const bool is_complete = sandbox_push_reachable(L, lua_gettop(L) - last, &hash);
+	const bool is_same = lua_istable(L, last) && lua_rawgeti(L, last, 0) == LUA_TUSERDATA &&
+	                     lua_rawlen(L, -1) == sizeof(hash) &&
+	                     memcmp(lua_touserdata(L, -1), &hash, sizeof(hash)) == 0;
+	memcpy(lua_newuserdatauv(L, sizeof(hash), 0), &hash, sizeof(hash));
+	lua_rawseti(L, set, 0);
+	lua_pushinteger(L, (lua_Integer)(sandbox_instructions(v->sb) - before));
+	if (!is_complete)
+		return 1;
+	lua_pushvalue(L, is_same ? last : set);
+	return 2;
+}
+
 /* hook_failed(message, goal, hook) reports an error that the run survives. Only the first one of a run is kept. */
 static LUA_JUMPS int view_hook_failed(lua_State *L)
 {
@@ -76,6 +113,8 @@ const luaL_Reg view_layout_methods[] = {
 	{ "layout", view_layout },
 	{ "call_layout", view_call_layout },
 	{ "try_layout", view_try_layout },
+	{ "try_read_only", view_try_read_only },
+	{ "reachable", view_reachable },
 	{ "hook_failed", view_hook_failed },
 	{ NULL, NULL },
 };

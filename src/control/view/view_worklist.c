@@ -6,9 +6,11 @@
 #include "control/view/view_audit.h"
 #include "control/view/view_internal.h"
 #include "control/view/worklist.h"
+#include "fsm/partitions/assignments.h"
 
 #define LISTED_MAX 2000 /* items of each state; a run could not examine more */
 #define ITEM_WORK 4
+#define PARTITION_WORK 8
 
 static const char *const state_names[] = { "changed", "open", "stale", "blocked", "settled", NULL };
 
@@ -112,8 +114,70 @@ static LUA_JUMPS int view_examined(lua_State *L)
 	return 0;
 }
 
+static LUA_JUMPS void append_pair(lua_State *L, lua_Integer *length, lua_Integer partition)
+{
+	lua_rawseti(L, -2, *length + 2);
+	lua_pushinteger(L, partition);
+	lua_rawseti(L, -2, *length + 1);
+	*length += 2;
+}
+
+/* Reads the holders of a partition, replicated or not. Returns false if it has a move in flight. */
+static LUA_JUMPS bool read_holders(lua_State *L, const struct cluster_view *v, const struct fsm_topic *t, uint32_t p,
+                                   struct fsm_replicas *set)
+{
+	struct fsm_owner owner;
+	fsm_topic_owner(t, p, &owner);
+	set->count = 0;
+	if (t->replicated)
+		view_check_read(L, fsm_get_replicas_of(v->txn, t, p, set));
+	for (size_t i = 0; i < set->count; i++) {
+		if (set->items[i].coming || set->items[i].replaces.len > 0)
+			return false;
+	}
+	if (set->count == 0 && owner.owner.len > 0)
+		set->items[set->count++].id = owner.owner;
+	return owner.target.len == 0;
+}
+
+/* other_holders(topic, first, count, known) lists the replicas of these partitions on the members whose id is not a
+ * key of `known`, as a flat list of numbers and ids. A partition with a move in flight has one item, with false. */
+static LUA_JUMPS int view_other_holders(lua_State *L)
+{
+	const int known = 5;
+	const struct cluster_view *v = cluster_view_check(L);
+	const lua_Integer first = luaL_checkinteger(L, 3), count = luaL_checkinteger(L, 4);
+	struct fsm_topic t;
+	luaL_argcheck(L, first >= 0, 3, "must be at least 0");
+	luaL_checktype(L, known, LUA_TTABLE);
+	const int rc = fsm_get_topic(v->txn, view_check_name(L, 2), &t);
+	view_check_read(L, rc);
+	lua_Integer length = 0;
+	lua_newtable(L);
+	for (lua_Integer p = first; rc == 0 && p < t.partition_count && p - first < count; p++) {
+		struct fsm_replicas set;
+		view_charge(v, L, PARTITION_WORK);
+		if (!read_holders(L, v, &t, (uint32_t)p, &set)) {
+			lua_pushboolean(L, false);
+			append_pair(L, &length, p);
+			continue;
+		}
+		for (size_t i = 0; i < set.count; i++) {
+			lua_push_str(L, set.items[i].id);
+			const bool is_known = lua_rawget(L, known) != LUA_TNIL;
+			lua_pop(L, 1);
+			if (!is_known) {
+				lua_push_str(L, set.items[i].id);
+				append_pair(L, &length, p);
+			}
+		}
+	}
+	return 1;
+}
+
 const luaL_Reg view_worklist_methods[] = {
 	{ "worklist", view_worklist },
 	{ "examined", view_examined },
+	{ "other_holders", view_other_holders },
 	{ NULL, NULL },
 };

@@ -51,6 +51,12 @@ local READS = {
 	owned = for_members(iterate), copies = for_members(iterate),
 	lightest = for_members(function(c, method, id) return method(c, id, "rate") end),
 	loads = for_members(function(c, method, id) return method(c, id, "rate") end),
+	weigh = for_members(function(c, method, id)
+		local holdings = c:holdings(id)
+		method(c, holdings, "rate", 0)
+		return holdings
+	end),
+	other_holders = for_topics(function(c, method, name) return method(c, name, 0, 64, {}) end),
 	topic = for_topics(call), assignments = for_topics(call),
 	holders = for_topics(function(c, method, name) return { method(c, name), method(c, name, true) } end),
 	pacing = for_topics(function(c, method, name) return { group = method(c), topic = method(c, name) } end),
@@ -82,7 +88,7 @@ local READS = {
 
 -- These write, belong to one run or to the active policies, or are the test kit's own. `random` follows from `index`.
 local NOT_READS = "log blocked unchecked expose layout call_layout try_layout hook_failed allowed random worklist " ..
-	"try_rule rule_failed check_params " ..
+	"try_rule rule_failed check_params try_read_only reachable " ..
 	"examined audit_part audited violation outcome apply after with report"
 
 local function walk(c)

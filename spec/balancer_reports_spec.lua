@@ -394,8 +394,13 @@ describe("the final reason", function()
 end)
 
 describe("a growing fleet with sizes", function()
-  for _, size in ipairs(FULL and { { 30, 600 }, { 99, 8334 }, { 969, 8334 } } or { { 30, 600 } }) do
-    local brokers, topics = size[1], size[2]
+  local sizes = { { brokers = 30, topics = 600, passes = 28, moves = 2470 } }
+  if FULL then
+    table.insert(sizes, { brokers = 99, topics = 8334 })
+    table.insert(sizes, { brokers = 969, topics = 8334, passes = 300, moves = 29500 })
+  end
+  for _, size in ipairs(sizes) do
+    local brokers, topics = size.brokers, size.topics
     it(("converges with %d partitions on %d brokers #extended"):format(12 * topics, brokers), function()
       math.randomseed(1)
       local l = layout(racked_disks(brokers, 16000), { max_moves = 1000 })
@@ -408,6 +413,10 @@ describe("a growing fleet with sizes", function()
         #r.moves, gap(c))
       assert.same({ true, "balanced" }, { r.converged, r.reason })
       assert(gap(c) <= 0.1)
+      if size.passes then
+        assert(r.passes <= size.passes, r.passes .. " passes")
+        assert(#r.moves <= size.moves, #r.moves .. " moves")
+      end
     end)
   end
 end)

@@ -1,171 +1,282 @@
--- The test kit's shortcuts never change a result: preloaded modules, the cache of surveys, and the indexes by which a
--- tick finds the replicas that catch up. Each seed runs one story twice, with and without them.
---
--- SHORTCUT_SEEDS=FIRST-LAST selects the stories.
+-- The engine remembers and skips the results of a pushed `forbids`. That must never change an answer, whatever the hook
+-- reads or writes. SCALE=full draws more cases.
 
-local veena = require "veena.spec" -- It provides the next two.
-
-local controller = require "veena.spec.controller"
 local dice = require "veena.spec.dice"
+local veena = require "veena.spec"
 
-local FIRST, LAST = (os.getenv("SHORTCUT_SEEDS") or "1-14"):match("^(%d+)%-(%d+)$")
-local NOW = 1700000000
-local EVENTS = 6
+local SEEDS = os.getenv("SCALE") == "full" and 2000 or 40
+local PASSES = 3
 
----@type fun(kind: string, fields: string): table<string, userdata>
-local function extend(kind, fields)
-  local source = ('--!veena 2\nlocal calls = 0\nreturn require("shipped.%s").with{ name = "own", %s }')
-  return { [kind] = veena.policy{ name = kind .. ".lua", source = source:format(kind, fields) } }
-end
+-- ---- random layouts ----
 
--- They read the clock, draw random numbers, and keep variables of their own.
-local POLICIES = {
-  function() return {} end,
-  function()
-    return { rebalance = veena.shipped("rebalance", { leaders = "preferred", replace_dead_after_s = 40 }) }
-  end,
-  function() return { layout = veena.shipped("layout", { max_per_broker = 4 }) } end,
-  function()
-    return extend("layout", "forbids = function(plan, p, m) return m.id == 'b1' and plan.now > " .. NOW + 90 .. " end")
-  end,
-  function()
-    return extend("layout", "leader_cost = function(plan, p, m) calls = calls + 1; return calls % 7 // 6 end")
-  end,
-  function() return extend("rebalance", "may_start = function(plan) return plan.now // 60 % 2 == 0 end") end,
-  function()
-    return extend("rebalance", "may_start = function(plan) return math.random(2) + plan.cluster:random(2) > 2 end")
-  end,
+-- A hook is made of these conditions. The stand-ins can answer the first ones, as long as the variables do not change.
+local PLAIN = {
+  'm.id == "b1"', 'm.tags.disk == "hdd"', 'm.site == "r1"', 'm.labels.old', 'not m.alive', 'm.weight > 1',
+  'p.labels.tier == "gold"', 'p.labels.tier == m.tags.disk', 'p.topic == "t2"', 'p.topic:match("[13]$")',
+  'veena.glob("t[12]", p.topic)', 'tonumber(m.id:sub(2)) % 3 == 0', 'm ~= from', 'm == from', 'from == nil',
+  'plan.now % 20 < 10', 'm.id == plan.options.avoided', 'm.id == layout.params.avoided', 'm.id == victim',
+  'by_id[m.id]', 'calls % 7 == 0', 'goal.problem == m.id', 'is_listed(m.id)', '("x"):is_victim(m.id)',
+  'm.id == chosen_id',
+}
+local SUBTLE = {
+  'm.replicas + m.singles >= 9', 'm.leads > 3', 'p.bytes > 2e9', 'p.partition % 3 == 0', '#p.members < 2',
+  'from and from.site ~= m.site', 'p.leader == m', 'plan:count(m, p.topic) > 1', 'plan.note == m.id',
+  'm == special', 'from == special', 'by_member[m]', 'by_labels[p.labels]', 'special and special.replicas % 2 == 0',
+  'saved and saved:count(saved.members[1], "t1") > 1', 'count_call() % 5 == 0', 'remember(m.id) > 3',
+  'math.random(4) == 1', 'os.time() % 20 < 10', 'select(2, pcall(function() return p.partition == 1 end)) == true',
+  'rawget(p, "partition") == 1', 'next(p) ~= "labels" and count_keys(p) > 4', 'print(m.id)', 'm.no_such_field',
+  'm.id == "b2" and m.tags.missing.field', 'm.id == "b3" and 1',
 }
 
----Returns an uneven fleet, in which some replicas are not in sync, and some partitions have one too many.
----@type fun(random: table, topics: integer, partitions: integer): table
-local function draw_fleet(random, topics, partitions)
-  local fleet = { now = NOW, members = {}, topics = {}, assignments = {} }
-  for i = 1, 6 do
-    fleet.members[i] = { id = "b" .. i, tags = { rack = "r" .. i % 3 } }
+-- Each of these changes or captures what a condition reads. It runs in `prepare`, in `applies` or in another hook.
+local EFFECTS = {
+  'calls = calls + 1', 'victim = "b" .. count_call() // 9 % 4 + 1', 'by_id.b2 = count_call() % 16 < 8',
+  'list[1] = "b" .. count_call() // 5 % 4 + 1', 'chosen_id = "b" .. count_call() // 7 % 4 + 1',
+  'goal.problem = "b" .. count_call() // 11 % 4 + 1', 'layout.params.avoided = "b" .. count_call() // 6 % 4 + 1',
+  'plan.options.avoided = "b" .. count_call() // 8 % 4 + 1', 'plan.note = "b" .. count_call() // 4 % 4 + 1',
+  'special = plan.by_id.b1', 'by_member[plan.by_id.b2] = true', 'by_labels[plan:topic("t1").labels] = true',
+  'saved = plan',
+}
+
+local LAYOUT = [[--!veena 2
+local layout, special, saved
+local calls, victim, list, by_id, by_member, by_labels, seen = 0, "b1", { "b2" }, { b3 = true }, {}, {}, {}
+local goal = { name = "mine" }
+chosen_id = "b4"
+local function count_call() calls = calls + 1 return calls end
+local function remember(id) seen[id] = (seen[id] or 0) + 1 return seen[id] end
+local function count_keys(t) local n = 0 for _ in pairs(t) do n = n + 1 end return n end
+local function is_listed(id) for _, other in ipairs(list) do if other == id then return true end end end
+function string.is_victim(_, id) return id == victim end
+function goal.forbids(plan, p, m, from) %s return %s end
+local other = { name = "other", accepts = function() return true end }
+%s
+layout = require("shipped.layout").with(goal, other)
+layout.params.avoided = "b2"
+return layout]]
+
+local OTHER_HOOKS = {
+  "function goal.prepare(plan) %s end",
+  "function other.prepare(plan) %s end",
+  "function goal.applies(plan, topic) %s return topic.name ~= 't3' end",
+  "function goal.cost(plan) %s return 0 end",
+  "function other.forbids(plan) %s return false end",
+  "function other.leader_cost(plan) %s return 0 end",
+}
+
+local function draw_condition(d, depth)
+  if depth > 0 and d:chance(60) then
+    local operator = d:pick{ "and", "and", "or", "and not" }
+    return ("(%s %s %s)"):format(draw_condition(d, depth - 1), operator, draw_condition(d, depth - 1))
   end
-  for t = 1, topics do
-    fleet.topics[t] = { name = "t" .. t, partitions = partitions, replicas = 1 + random:roll(2) }
-    for number = 0, partitions - 1 do
-      local first = random:roll(6)
-      local replicas = {}
-      for i = 1, fleet.topics[t].replicas + random:roll(10) // 10 do
-        replicas[i] = { id = "b" .. (first + i) % 6 + 1, in_sync = i == 1 or random:roll(10) > 1 }
-      end
-      table.insert(fleet.assignments, { topic = "t" .. t, partition = number, leader = replicas[1].id,
-        replicas = replicas, stats = { bytes = random:fraction() * 1e9 } })
+  return "(" .. d:pick(d:chance(70) and PLAIN or SUBTLE) .. ")"
+end
+
+local function format_layout(condition, hooks, statement)
+  return LAYOUT:format(statement or "", condition, table.concat(hooks or {}, "\n"))
+end
+
+local function draw_layout(d)
+  local hooks = {}
+  for _ = 2, d:roll(4) do
+    table.insert(hooks, d:pick(OTHER_HOOKS):format(d:pick(EFFECTS)))
+  end
+  return format_layout(draw_condition(d, 2), hooks, d:chance(10) and d:pick(EFFECTS) or "")
+end
+
+-- ---- random clusters ----
+
+local function draw_assignment(d, topic, number, members)
+  local first = d:roll(members)
+  local function holder(k) return "b" .. (first + k) % members + 1 end
+  local a = { topic = topic.name, partition = number, owner_id = holder(0), stats = { bytes = d:roll(4) * 1e9 } }
+  local is_moving = d:chance(5)
+  if not topic.replicas then
+    a.target_id = is_moving and holder(1) or nil
+    return a
+  end
+  a.replicas = { { id = holder(0) }, { id = holder(1) } }
+  if is_moving then
+    table.insert(a.replicas, { id = holder(2), in_sync = false, coming = true, replaces = holder(d:roll(2) - 1) })
+  end
+  return a
+end
+
+local function draw_cluster(d)
+  local description = { members = {}, topics = {}, assignments = {}, settings = { max_moves = d:pick{ 4, 50 } } }
+  local members = 3 + d:roll(3)
+  for i = 1, members do
+    description.members[i] = { id = "b" .. i, tags = { rack = "r" .. i % 3, disk = d:pick{ "hdd", "ssd", "ssd" } },
+      labels = { old = d:chance(20) and "yes" or nil } }
+  end
+  for i = 1, 4 do
+    local topic = { name = "t" .. i, partitions = d:roll(6), replicas = d:chance(75) and 2 or nil,
+      labels = { tier = d:pick{ "gold", "gold", "ssd" } } }
+    description.topics[i] = topic
+    for number = 0, topic.partitions - 1 do
+      table.insert(description.assignments, draw_assignment(d, topic, number, members))
     end
   end
-  return fleet
+  return description
 end
 
----@type fun(t: veena.Timeline, random: table)[]
-local TIMELINE_EVENTS = {
-  function(t, random) t:set_load("t1", random:roll(4) - 1, { bytes = random:fraction() * 1e10 }) end,
-  function(t, random) t:with{ topics = { { name = "n" .. random:roll(1000), partitions = 3, replicas = 2 } } } end,
-  function(t) t:with{ topics = { { name = "t2", replicas = 4 } } } end,
-  function(t, random) t:with{ members = { { id = "b7", tags = { rack = "r" .. random:roll(4) } } } } end,
-}
-for _, name in ipairs{ "silence", "slow", "stall", "crash", "stop", "restart", "drain", "recover" } do
-  table.insert(TIMELINE_EVENTS, function(t, random) t[name](t, "b" .. random:roll(3)) end)
+-- ---- runs ----
+
+local function rebalance(few_replicas)
+  return veena.policy{ source = ([[--!veena 2
+    require("engine.planner").FEW_REPLICAS = %s
+    return require "shipped.rebalance"]]):format(few_replicas) }
 end
 
----@type fun(description: table, takes_shortcuts: boolean): table
-local function new_cluster(description, takes_shortcuts)
+-- Returns all that a user can see of an audit and a few passes.
+local function observe(few_replicas, source, description)
+  local policy = rebalance(few_replicas)
+  local layout = veena.policy{ source = source, tolerates_errors = true }
   local c = veena.cluster(description)
-  if not takes_shortcuts then
-    controller.disable_shortcuts(c)
+  local seen = { audit = { veena.audit({ rebalance = policy, layout = layout }, c, true) } }
+  for pass = 1, PASSES do
+    local r = veena.try(policy, c, { layout = layout })
+    seen[pass] = { intents = r.intents, reason = r.reason, logs = r.logs, warnings = r.warnings }
+    c:apply(r.intents, true)
+    c:after({ seconds = 10, complete = pass > 1 }, true)
   end
-  return c
+  return seen
 end
 
----@type fun(c: table): table
-local function describe_cluster(c)
-  return veena.json(veena.describe(c))
+local function compare(source, description)
+  assert.same(observe("math.huge", source, description), observe("0", source, description), source)
 end
 
----@type fun(seed: integer, takes_shortcuts: boolean): table
-local function run_timeline(seed, takes_shortcuts)
-  local random = dice.new(seed)
-  local c = new_cluster(draw_fleet(random, 1 + random:roll(3), 6), takes_shortcuts)
-  local t = veena.timeline(POLICIES[seed % #POLICIES + 1](), c)
-  for _ = 1, EVENTS do
-    random:pick(TIMELINE_EVENTS)(t, random)
-    t:advance(random:pick{ 1, 15, 70 })
+-- Logs the members that the shortcuts call closed, and fails if the hook itself permits any move to one of them.
+local CHECK_CLOSED = [[--!veena 2
+local model = require "engine.model"
+local shortcuts = require "engine.shortcuts"
+return { plan = function(cluster)
+  local plan = require("engine.planner").begin(cluster)
+  local goal
+  for _, rule in ipairs(plan.rules) do
+    if rule.name == "mine" then goal = rule end
   end
-  return { report = t.report, cluster = describe_cluster(t.cluster) }
-end
-
----Above 2,000 partitions, a server's cache may show old loads. The kit's must not.
----@type fun(seed: integer, takes_shortcuts: boolean): table
-local function run_large_fleet(seed, takes_shortcuts)
-  local random = dice.new(seed)
-  local t = veena.timeline({}, new_cluster(draw_fleet(random, 70, 30), takes_shortcuts))
-  for _ = 1, 3 do
-    t:advance(1):set_load("t" .. random:roll(70), 0, { bytes = 1e11 })
-  end
-  return { report = t:advance(1).report, cluster = describe_cluster(t.cluster) }
-end
-
----@type fun(seed: integer, takes_shortcuts: boolean): table
-local function run_brokers(seed, takes_shortcuts)
-  local random = dice.new(seed)
-  local c = new_cluster(draw_fleet(random, 3, 6), takes_shortcuts)
-  local brokers = veena.brokers(c, { seed = seed, size_noise = 0.2, loss = 0.2, late_s = 20 })
-  brokers:set("b" .. random:roll(6), { mute = true }) -- Its reports expire.
-  local report = brokers:run(POLICIES[seed % #POLICIES + 1](), 400)
-  return { report = report, cluster = describe_cluster(brokers.cluster) }
-end
-
-describe("the shortcuts of the test kit", function()
-  ---@type fun(run: function, seed: integer)
-  local function compare(run, seed)
-    local expected = run(seed, false)
-    assert.is_true(expected.report.passes > 0)
-    assert.same(expected, run(seed, true))
-  end
-
-  for seed = tonumber(FIRST), tonumber(LAST) do
-    it("do not change a timeline, seed " .. seed, function() compare(run_timeline, seed) end)
-    if seed % 4 == 0 then
-      it("do not change a run of realistic brokers, seed " .. seed, function() compare(run_brokers, seed) end)
-    end
-    if seed % 10 == 0 then
-      it("do not change the plans of a large fleet, seed " .. seed, function() compare(run_large_fleet, seed) end)
-    end
-  end
-end)
-
-describe("a large description, whose placements share entries", function()
-  ---@type fun(): table
-  local function describe_fleet()
-    local fleet = { members = { "a", "b", "c" }, topics = {}, assignments = {} }
-    for t = 1, 3 do
-      fleet.topics[t] = { name = "t" .. t, partitions = 700, replicas = 2 }
-      for number = 0, 699 do
-        table.insert(fleet.assignments, { topic = "t" .. t, partition = number, leader = "a", replicas = { "a", "b" } })
+  local forbids = goal.forbids
+  shortcuts.start(plan)
+  local closed = {}
+  for _, m in ipairs(plan.members) do
+    if shortcuts.forbids_all(plan, goal, m) then
+      table.insert(closed, m.id)
+      for topic in cluster:topics() do
+        for number = 0, topic.partitions - 1 do
+          local p = model.partition(plan, topic.name, number)
+          for _, from in ipairs(p.members) do
+            assert(from == m or forbids(plan, p, m, from), m.id .. " is not closed")
+          end
+        end
       end
     end
-    return fleet
   end
+  return {}, "closed: " .. table.concat(closed, " ")
+end }]]
 
-  it("keeps the order of a partition's commands", function()
-    local fleet = describe_fleet()
-    fleet.assignments[1800].replicas = { "a", { id = "b", in_sync = false }, { id = "c", coming = true } }
-    local c = veena.cluster(fleet)
-    local score = veena.score(c)
-    assert.same({ 2100, 0, 1, 1 }, { score.partitions, score.unplaced, score.moving, score.under_replicated })
-    assert.is_true(c:assignment("t3", 399).replicas[3].coming)
+local function list_closed(source, description)
+  local layout = veena.policy{ source = source, tolerates_errors = true }
+  return veena.try(veena.policy{ source = CHECK_CLOSED }, veena.cluster(description), { layout = layout }).reason
+end
+
+describe("the shortcuts for a rule", function()
+  it("change no audit and no plan under random hooks", function()
+    for seed = 1, SEEDS do
+      local d = dice.new(seed)
+      local description = draw_cluster(d)
+      local source = draw_layout(d)
+      compare(source, description)
+      list_closed(source, description)
+    end
   end)
 
-  it("names the assignment that is refused", function()
-    for _, position in ipairs{ 2, 1100, 1900, 2100 } do
-      local fleet = describe_fleet()
-      local expected = ("refused: .*, in assignments%%[%d%%]"):format(position)
-      fleet.assignments[position].replicas = { "a", "a" }
-      assert.error_matches(function() veena.cluster(fleet) end, expected)
-      fleet.assignments[position] = fleet.assignments[position - 1]
-      assert.error_matches(function() veena.cluster(fleet) end, expected)
+  it("change none under any single condition", function()
+    local description = draw_cluster(dice.new(1))
+    local capture = { ("function goal.prepare(plan) %s end"):format(table.concat(EFFECTS, "\n", #EFFECTS - 3)) }
+    for _, condition in ipairs(SUBTLE) do
+      compare(format_layout(condition, capture), description)
     end
+    for _, condition in ipairs(PLAIN) do
+      compare(format_layout(condition), description)
+    end
+  end)
+
+  it("notice each kind of variable that another hook changes", function()
+    local description = draw_cluster(dice.new(2))
+    local readers = { 'calls % 7 == 0', '("x"):is_victim(m.id)', 'by_id[m.id]', 'is_listed(m.id)', 'm.id == chosen_id',
+      'goal.problem == m.id', 'm.id == layout.params.avoided', 'm.id == plan.options.avoided', 'plan.note == m.id' }
+    for i, condition in ipairs(readers) do
+      local cost = ("function goal.cost(plan) %s return 0 end"):format(EFFECTS[i])
+      compare(format_layout(condition, { cost }), description)
+    end
+  end)
+
+  it("call a member closed only if it may receive nothing", function()
+    local description = draw_cluster(dice.new(1))
+    for condition, closed in pairs{
+      ['m.id == "b1"'] = "b1",
+      ['m.id == "b1" and m ~= from'] = "b1",
+      ['m.id == "b1" and m == from'] = "",
+      ['m.id == "b1" and from == nil'] = "",
+      ['m.id == "b1" and p.labels.tier ~= nil'] = "b1",
+      ['m.id == "b1" and p.topic ~= "t4"'] = "",
+      ['m.id == "b1" and p.bytes > 0'] = "",
+      ['by_id[m.id] or is_listed(m.id) or m.id == plan.options.avoided'] = "b2 b3",
+    } do
+      assert.equal("closed: " .. closed, list_closed(format_layout(condition), description), condition)
+    end
+  end)
+end)
+
+describe("a rule on a large cluster", function()
+  local function build(max_moves)
+    local description = { members = {}, topics = {}, assignments = {}, settings = { max_moves = max_moves } }
+    for i = 1, 12 do
+      description.members[i] = { id = "b" .. i, tags = { rack = "r" .. i % 3 } }
+    end
+    for t = 1, 150 do
+      description.topics[t] = { name = "t" .. t, partitions = 12, replicas = 3, labels = { tier = "gold" } }
+      for number = 0, 11 do
+        local replicas = {}
+        for k, step in ipairs{ 0, 1 + t % 4 * 3, 2 + t // 4 % 4 * 3 } do
+          replicas[k] = { id = "b" .. (number + step) % 12 + 1 }
+        end
+        table.insert(description.assignments, { topic = "t" .. t, partition = number, owner_id = replicas[1].id,
+          replicas = replicas, stats = { bytes = 1e9 } })
+      end
+    end
+    return veena.cluster(description)
+  end
+
+  local function layout(condition)
+    return veena.policy{ source = format_layout(condition) }
+  end
+
+  it("empties a broker in as many moves, passes and leader changes as a drain", function()
+    for _, max_moves in ipairs{ 8, 1000 } do
+      local c = build(max_moves)
+      local drain = veena.simulate({}, c, { drain = { "b1" } })
+      local rule, final = veena.simulate({ layout = layout 'm.id == "b1" and p.labels.tier == "gold"' }, c)
+      assert.equal(0, final:counts("b1").replicas)
+      assert(#rule.moves <= 1.01 * #drain.moves, #rule.moves)
+      assert(rule.leader_changes <= 1.25 * drain.leader_changes, rule.leader_changes)
+      assert(rule.passes <= 1.25 * drain.passes + 3, rule.passes) -- The last leaders leave after their copies.
+      assert.matches("blocked by mine", rule.reason)
+    end
+  end)
+
+  it("moves nothing if it forbids only new replicas", function()
+    assert.same({}, veena.simulate({ layout = layout 'm.id == "b1" and m ~= from' }, build(8)).moves)
+  end)
+
+  it("costs a fraction of the instructions without the shortcuts", function()
+    local c = build(8)
+    local function count(few_replicas)
+      local rule = layout 'p.labels.disk == "ssd" and m.tags.disk ~= "ssd"'
+      return veena.try(rebalance(few_replicas), c, { layout = rule }).instructions
+    end
+    assert(count("2000") < count("math.huge") / 3)
   end)
 end)

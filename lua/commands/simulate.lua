@@ -24,6 +24,7 @@ local KINDS = { "layout", "rebalance", "placement", "liveness", "failover",
 local BOUNDS = { add = { 0, 1000 }, passes = { 1, 1000000 }, wait = { 0, 1000000000 }, ["max-moves"] = { 0, 1000 },
   ["for"] = { 0, 31536000 }, downtime = { 0, 86400 } }
 local LARGE = 2000 -- partitions; above this, max_moves is raised to save passes
+local KAFKA_TRANSFERS = 1000 -- So is max_transfers for Kafka, where it stands for no real limit.
 local SET_ASIDE_FORMAT = 5
 
 -- ---- arguments ----
@@ -274,6 +275,9 @@ local function prepare(fleet, candidates, texts, max_moves, is_timed)
   local settings, policies = fleet.state.settings, {}
   local is_raised = #fleet.state.assignments > LARGE and settings.max_moves ~= 0 and not is_timed
   settings.max_moves = max_moves or is_raised and BOUNDS["max-moves"][2] or settings.max_moves
+  if is_raised and fleet.kafka then
+    settings.max_transfers = KAFKA_TRANSFERS
+  end
   for name, text in pairs(texts.settings or {}) do
     settings[name] = text == "" and spec.fleet_defaults[name] or read_value(name, text, spec.fleet_defaults[name])
   end

@@ -6,6 +6,7 @@ local changes = require "engine.changes"
 local even = require "engine.even"
 local fleet = require "engine.fleet"
 local model = require "engine.model"
+local objections = require "engine.objections"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
 local pick = require "engine.pick"
@@ -15,6 +16,7 @@ local slots = require "engine.slots"
 local counts = {}
 
 local SETTLE_S = 600 -- A partition that moved this recently is not moved again just to spread its topic.
+local WIDENING = 4   -- the factor between two bounds on the load
 local THIN = 8       -- slices from which a search of one is worth trying before that of a whole member
 
 -- ---- replicas ----
@@ -28,6 +30,25 @@ local function find_spare_load(plan, from, to)
     margin = plan.pool_of[to.pool].mean * plan.options.tolerance / 4
   end
   return math.max(0, plan.load_limit(from, to) - margin * math.min(from.size, to.size))
+end
+
+---The spare load must last for all the moves that may be due, also from other members. Once a few heavy partitions have
+---used it up, only empty ones can follow. So this tries the partitions within their share of it first, and then ever
+---heavier ones. The bounds are powers of one number, so that they stay the same from one move to the next.
+---@type fun(plan: engine.Plan, query: engine.Query, limit: number, due: number): engine.Partition?
+local function pick_within_share(plan, query, limit, due)
+  local most = WIDENING ^ math.ceil(math.log(limit / math.max(due, 1), WIDENING))
+  while most > 0 and most < limit do
+    if most >= query.from.lightest then
+      query.range = pick.new_range(-math.huge, most)
+      local p = pick.by_topic(plan, query)
+      if p or query.gave_up then
+        return p
+      end
+    end
+    most = most * WIDENING
+  end
+  return nil
 end
 
 ---Once the load is even, only light partitions can move. They belong to new and small topics, which must stay spread.
@@ -45,7 +66,10 @@ local function pick_after_load(plan, field, query)
   if not query.looks then
     query.least_gap = 1
   end
-  function query.fits(p) return p.load <= limit and pick.topic_gap(plan, p.topic, from, to) >= 1 end
+  function query.fits(p)
+    return pick.is_in_range(query.range, p.load) and pick.topic_gap(plan, p.topic, from, to) >= 1
+  end
+  query.range = pick.new_range(-math.huge, limit)
   if plan.is_large and plan.survey.mean > limit then -- A search by topic would read all the heavy ones first.
     local in_slice = plan.slices >= THIN and not plan.lightest[from] and pick.light(plan, query, limit, true)
     if in_slice then
@@ -55,6 +79,15 @@ local function pick_after_load(plan, field, query)
     if p or is_final then
       return p, is_final
     end
+  end
+  -- If even the lightest partitions cannot close the gap, preferring them would only add moves.
+  local gap = from[field] - to[field]
+  if plan.is_large and not query.looks and from.lightest * gap <= limit then
+    local p = pick_within_share(plan, query, limit, gap * #plan.pool_of[to.pool])
+    if p or query.gave_up then
+      return p
+    end
+    query.range = pick.new_range(-math.huge, limit)
   end
   return pick.by_topic(plan, query)
 end
@@ -189,7 +222,7 @@ local function spread_topics_in_slice(plan)
   for skew in search.rotate(plan, plan.survey.skewed) do
     local from = plan.by_id[skew.from]
     local to = plan.by_id[skew.to]
-    if plan.slots.moves > 0 and from.responsive and to.responsive then
+    if plan.slots.moves > 0 and from.responsive and to.responsive and not objections.to_member(plan, to) then
       local entry = model.holdings(plan, from).by_topic[skew.topic]
       if entry and pick.topic_gap(plan, skew.topic, from, to) > 1 then
         spread_topic(plan, entry, from, to)

@@ -20,6 +20,7 @@ local drains = {}
 ---@field position table<engine.Member, integer> in that list, for those whose turn has come
 ---@field awaited? table<engine.Member, engine.Wait> the members that will soon be able to take replicas
 ---@field is_waiting table<engine.Member, boolean> the drains that have reported a wait
+---@field allows_fewer table<engine.Member, boolean> as far as it has been read
 
 local FAR = 200            -- A drain with this many replicas to go needs no drafts beyond the free slots.
 local MAINTENANCE_S = 3600 -- A drain waits for a member until its maintenance has lasted this long.
@@ -51,7 +52,7 @@ end
 ---@type fun(plan: engine.Plan, queue: engine.Queue)
 function drains.prepare(plan, queue)
   ---@type engine.Drains
-  local record = { members = {}, position = {}, is_waiting = {} }
+  local record = { members = {}, position = {}, is_waiting = {}, allows_fewer = {} }
   local targets = {}
   for _, m in ipairs(plan.members) do
     local absence = find_absence(plan, m)
@@ -81,9 +82,13 @@ end
 
 -- ---- replicas that no eligible member can take ----
 
----@type fun(plan: engine.Plan, m: engine.Member): boolean
-local function allows_fewer(plan, m)
-  return m.draining and plan.cluster:member(m.id).labels["veena.allow-fewer-replicas"] == "true"
+---A blocked drain asks this for each of its replicas, and reading a member's record is costly.
+---@type fun(plan: engine.Plan, record: engine.Drains, m: engine.Member): boolean
+local function allows_fewer(plan, record, m)
+  if record.allows_fewer[m] == nil then
+    record.allows_fewer[m] = m.draining and plan.cluster:member(m.id).labels["veena.allow-fewer-replicas"] == "true"
+  end
+  return record.allows_fewer[m]
 end
 
 ---Returns a member that `fits` accepts and whose drain comes after that of `from`, or nil.
@@ -94,7 +99,7 @@ end
 ---@return engine.Member?
 function drains.find_relief(plan, record, from, fits)
   local position = record.position[from]
-  if not position or allows_fewer(plan, from) then
+  if not position or allows_fewer(plan, record, from) then
     return nil
   end
   for i = #record.members, position + 1, -1 do
@@ -107,11 +112,12 @@ function drains.find_relief(plan, record, from, fits)
 end
 
 ---With the operator's consent, a drain drops a replica that no member can take. Returns the obstacle that remains.
----@type fun(plan: engine.Plan, need: engine.Need, m: engine.Member, obstacle: engine.Obstacle): engine.Obstacle?
-local function drop(plan, need, m, obstacle)
+---@type fun(plan: engine.Plan, record: engine.Drains, need: engine.Need, obstacle: engine.Obstacle): engine.Obstacle?
+local function drop(plan, record, need, obstacle)
   local p = need.p
+  local m = need.from --[[@as engine.Member]]
   local replicas = p.record.replicas
-  if not (replicas and allows_fewer(plan, m)) then
+  if not (replicas and allows_fewer(plan, record, m)) then
     return obstacle
   elseif #replicas <= (plan.topics[p.topic].min_in_sync or 1) then
     return obstacles.MIN_IN_SYNC
@@ -185,7 +191,7 @@ local function empty(plan, queue, m)
     local obstacle, to = drafts.add(plan, queue, need)
     unchecked = unchecked - 1
     if obstacle and (obstacle == obstacles.NO_TARGET or obstacle == obstacles.CONSTRAINTS) then
-      obstacle = drop(plan, need, m, obstacle)
+      obstacle = drop(plan, queue.drains, need, obstacle)
     elseif to and m.is_trial then
       report_violations(plan, p, m, to)
     end

@@ -83,13 +83,18 @@ end
 ---The same for a move. The costs of the current and later goals cannot object to it, so they may not have run yet.
 ---@type fun(plan: engine.Plan, p: engine.Partition, from: engine.Member?, to: engine.Member): string?
 function errors.find_for_move(plan, p, from, to)
-  for i = from and plan.position or 1, #plan.goals do
-    local goal = plan.goals[i]
-    if goal.cost and goal.is_own then
+  local first = from and plan.position or 1
+  local costs = plan.costs
+  for i = 1, #costs do
+    local goal = costs[i]
+    if goal.is_own and (first == 1 or plan.positions[goal] >= first) then
       goal.cost(plan, p, to, from)
     end
   end
-  return errors.find(plan, p, to)
+  if plan.first_error or plan.selective_goals[1] then
+    return errors.find(plan, p, to)
+  end
+  return nil
 end
 
 return errors

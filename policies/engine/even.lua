@@ -4,7 +4,7 @@
 
 local budget = require "engine.budget"
 local changes = require "engine.changes"
-local fleet = require "engine.fleet"
+local objections = require "engine.objections"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
 local search = require "engine.search"
@@ -31,7 +31,12 @@ local charge = budget.charge
 local function try_pair(plan, measure, query)
   local from = query.from
   local to = query.to
-  local p, is_final = measure.pick(query)
+  local is_final = true
+  local p
+  query.obstacle = objections.to_member(plan, to)
+  if not query.obstacle then
+    p, is_final = measure.pick(query)
+  end
   if p and plan.held then
     p = require("engine.held").choose_permitted(plan, measure, query, p)
     if not p then
@@ -58,7 +63,7 @@ end
 ---@param measure engine.Measure
 ---@param donors engine.Member[]
 ---@param to engine.Member
----@return engine.Member? from
+---@return integer? position that of the donor
 ---@return boolean examined the sites have permitted at least one pair
 ---@return boolean may_retry another slice might have a partition to move
 local function pull(plan, measure, donors, to)
@@ -78,7 +83,7 @@ local function pull(plan, measure, donors, to)
         reserve = budget.RESERVE }
       local has_moved, is_final = try_pair(plan, measure, query)
       if has_moved then
-        return from, true, true
+        return i, true, true
       end
       examined = true
       may_retry = may_retry or not is_final
@@ -115,6 +120,39 @@ local function shuffle(m, rank)
   end
   local hash = (rank + (m.replicas << 16)) * 0x9e3779b97f4a7c15
   return (hash ~ hash >> 29) * 0xbf58476d1ce4e5b9 >> 40
+end
+
+---Restores the order after a move has sent the member at `position` towards the end. Returns the work, which does not
+---depend on the members that it has not passed.
+---@type fun(list: engine.Member[], position: integer, less: fun(a: engine.Member, b: engine.Member): boolean): integer
+local function sink(list, position, less)
+  local m = list[position]
+  local low = position
+  local high = #list
+  while low < high do
+    local middle = (low + high + 1) // 2
+    if less(m, list[middle]) then
+      high = middle - 1
+    else
+      low = middle
+    end
+  end
+  table.move(list, position + 1, low, position)
+  list[low] = m
+  return 2 * (low - position)
+end
+
+---Removes a member that is likely to be near the end of the list, if it is there at all. Returns the work.
+---@type fun(list: engine.Member[], m: engine.Member): integer
+local function remove_from_end(list, m)
+  local count = #list
+  for i = count, 1, -1 do
+    if list[i] == m then
+      table.remove(list, i)
+      return 6 * (count - i)
+    end
+  end
+  return 4 * count
 end
 
 ---Returns true if nothing can move in any slice.
@@ -161,15 +199,16 @@ local function move_in_slice(plan, pool, measure)
   local account = plan.budget
   local planned = #plan.intents
   local is_site_settled = {}
+  local has_changed = {}
   local is_even = true
   while receivers[1] and plan.slots.moves > 0 and measure.is_uneven(donors[1], receivers[1]) do
     local to = receivers[1]
     local work = account.work
-    local from, examined, may_retry
+    local position, examined, may_retry
     if not is_site_settled[to.site] then
-      from, examined, may_retry = pull(plan, measure, donors, to)
+      position, examined, may_retry = pull(plan, measure, donors, to)
     end
-    if from then
+    if position then
       budget.refund(account, work)
     end
     if account.work <= budget.RESERVE then
@@ -179,19 +218,26 @@ local function move_in_slice(plan, pool, measure)
       return false
     end
     is_even = is_even and not may_retry
-    table.remove(receivers, 1)
-    if from then
+    if position then
+      local from = donors[position]
       -- A large plan cannot read every donor, so it takes a little more from those that it has read.
       if measure.tolerance and budget.has_refunded_much(account) then
         bonus[from] = measure.tolerance / 10
       end
-      fleet.remove(receivers, from)
-      fleet.remove(donors, to)
-      fleet.insert(donors, fleet.remove(donors, from), is_fuller)
-      fleet.insert(receivers, to, is_emptier)
-      charge(account, 600 + 10 * #pool)
-    elseif to.site and not examined then
-      is_site_settled[to.site] = true
+      if not has_changed[to] then -- A member either gives or receives.
+        charge(account, remove_from_end(donors, to))
+      end
+      if not has_changed[from] then
+        charge(account, remove_from_end(receivers, from))
+      end
+      has_changed[from] = true
+      has_changed[to] = true
+      charge(account, 600 + sink(donors, position, is_fuller) + sink(receivers, 1, is_emptier))
+    else
+      table.remove(receivers, 1)
+      if to.site and not examined then
+        is_site_settled[to.site] = true
+      end
     end
   end
   return is_even
@@ -199,7 +245,7 @@ end
 
 ---@type fun(plan: engine.Plan, pool: engine.Pool, measure: engine.Measure)
 function even.move(plan, pool, measure)
-  search.each_slice_while_open(plan, function() return move_in_slice(plan, pool, measure) end)
+  search.fill_slots(plan, function() return move_in_slice(plan, pool, measure) end)
 end
 
 return even

@@ -4,6 +4,7 @@
 
 local budget = require "engine.budget"
 local fleet = require "engine.fleet"
+local objections = require "engine.objections"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
 local search = require "engine.search"
@@ -137,6 +138,10 @@ end
 ---Plans the exchange or move that narrows the gap between two members most. Returns nil, or else the obstacle.
 ---@type fun(plan: engine.Plan, measure: engine.SumMeasure, from: engine.Member, to: engine.Member): engine.Obstacle?
 local function narrow(plan, measure, from, to)
+  local closed_by = not plan.plans_transfers and objections.to_member(plan, to)
+  if closed_by then
+    return closed_by
+  end
   local given, obstacle = measure.list(from, to)
   if not given[1] then
     return obstacle or SIZES

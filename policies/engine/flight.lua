@@ -5,7 +5,9 @@
 local budget = require "engine.budget"
 local changes = require "engine.changes"
 local model = require "engine.model"
+local objections = require "engine.objections"
 local slots = require "engine.slots"
+local survey = require "engine.survey"
 
 local flight = {}
 
@@ -175,7 +177,11 @@ end
 local function hand_over(plan, p)
   local best = require("engine.successor").choose(plan, p)
   if best and plan.slots.transfers > 0 and p.leader.responsive then
+    local is_evicted = plan.has_hooks and survey.is_large(plan) and objections.forbids_holder(plan, p, p.leader)
     changes.hand_over(plan, p, best, ("the replica on %s has been replaced"):format(p.leader.id))
+    if is_evicted then
+      slots.refund_move(plan)
+    end
   end
 end
 

@@ -34,6 +34,7 @@ local goals = {}
 ---@field is_hard? boolean the replicas that it forbids are moved
 ---@field is_site? boolean it spreads replicas over the sites, which the survey counts
 ---@field is_own? boolean it has hooks from a pushed layout
+---@field own_forbids? function `forbids` as a pushed layout has written it
 ---@field has_hooks? boolean
 ---@field held_topics? table<string, string> by topic, the error of `applies`
 ---@field listed? engine.Sample[] the result of `suspects` in this decision

@@ -12,10 +12,11 @@ local hooks = {}
 
 ---@class engine.PlanHooks
 ---@field exposed table what the hooks get as their `plan`; see exposure.lua
----@field called? engine.Goal the goal whose hook has last been called
+---@field called? engine.Goal the goal whose hook has last been called; shortcuts.lua resets it
 ---@field selective_goals engine.Goal[] the goals of a pushed layout that have `applies`
 ---@field errors? engine.Errors set for a pushed layout
 ---@field first_error? string
+---@field shortcuts? engine.Shortcuts owned by shortcuts.lua
 
 local HOOK_WORK = 100 -- of a call, besides the instructions that the sandbox counts in a pushed layout
 local ITEMS_CHECKED = 100 -- of a list; checking all suspects of a large cluster would use up the budget
@@ -283,6 +284,7 @@ function hooks.compile(plan, given)
       goal.has_hooks = true
     end
   end
+  goal.own_forbids = plan.is_pushed and given.forbids or nil
   goal.applies = given.applies and wrap_applies(plan, goal, given.applies)
   if goal.together then
     require("engine.groups").compile(plan, goal)

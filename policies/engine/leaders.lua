@@ -8,11 +8,13 @@ local changes = require "engine.changes"
 local fleet = require "engine.fleet"
 local links = require "engine.links"
 local model = require "engine.model"
+local objections = require "engine.objections"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
 local search = require "engine.search"
 local slots = require "engine.slots"
 local successor = require "engine.successor"
+local survey = require "engine.survey"
 
 local leaders = {}
 
@@ -28,6 +30,8 @@ local leaders = {}
 ---@field next? engine.ChainStep
 ---@field length integer
 
+local LINKED = 4      -- replicas that a member has in a slice, for each other member
+local SLICE_TOPICS = 128 -- the fewest, so that the transfers spread over the topics
 local RESTART_S = 600 -- A member that has been silent for less is expected back.
 local WIDE_WORK = 3 * budget.ALLOWANCE -- enough to look for a chain through a thousand small members
 
@@ -105,6 +109,19 @@ local function find_chain(plan, state, to)
     end
   end
   return nil, seen
+end
+
+---Returns true if the chain would give a leadership to a replica that a rule forbids, while moves are in flight. That
+---replica is probably about to leave, and the leadership would have to move again.
+---@type fun(plan: engine.Plan, step: engine.ChainStep): boolean
+local function is_premature(plan, step)
+  while plan.slots.moving > 0 and step.next do
+    if objections.forbids_holder(plan, step.p, step.next.member) then
+      return true
+    end
+    step = step.next --[[@as engine.ChainStep]]
+  end
+  return false
 end
 
 ---A chain that is longer than the free slots brings the excess closer. With weights the next plan could reverse that.
@@ -193,7 +210,9 @@ local function even_out(plan, state, pool)
       chain, seen = find_chain(plan, state, to)
     end
     is_even = false
-    if not (chain and transfer_along(plan, state, chain, to)) then
+    if chain and plan.is_large and plan.has_hooks and is_premature(plan, chain) then
+      is_stuck[to] = true
+    elseif not (chain and transfer_along(plan, state, chain, to)) then
       for _, m in ipairs(pool) do
         is_stuck[m] = is_stuck[m] or seen[m]
       end
@@ -255,6 +274,15 @@ local function spread_topics(plan)
   require("engine.topic_leaders").spread(plan, pools)
 end
 
+---Most members lack only a few leaderships, and reading all their partitions would use up the work after a few
+---transfers. A slice is enough if it still links every two members several times.
+---@type fun(plan: engine.Plan): integer
+local function count_thin_slices(plan)
+  local replicas = math.floor(fleet.mean(plan.members, "replicas"))
+  local needed = math.max(LINKED * #plan.members, plan.slots.transfers)
+  return math.min(replicas // needed, plan.cluster:overview().topics // SLICE_TOPICS)
+end
+
 ---@type engine.Search
 local function balance_leaders(plan)
   for _, m in ipairs(plan.members) do
@@ -271,8 +299,15 @@ local function balance_leaders(plan)
     return
   end
   local state = { obstacle_of = {} }
+  local slices = plan.slices
+  if plan.is_large then
+    survey.divide(plan, math.max(slices, count_thin_slices(plan)))
+  end
   for pool in search.rotate(plan, plan.pools) do
-    search.each_slice_while_open(plan, function() return even_out(plan, state, pool) end)
+    search.fill_slots(plan, function() return even_out(plan, state, pool) end)
+  end
+  if plan.slices ~= slices then
+    survey.divide(plan, slices)
   end
   spread_topics(plan)
 end

@@ -72,35 +72,26 @@ local function pick_by_load(plan, measure, query, margin)
   local holdings = model.holdings(plan, from)
   local known = holdings.size_gaps and holdings.size_gaps[field]
   charge(plan.budget, 100)
-  if known and known.tiny < least and most < known.huge then
+  if known and known.below < least and most < known.above then
     return nil
   elseif measure.spare and from.lightest > measure.spare(from, to) then
     return nil
   end
-  local tiny = -math.huge
-  local huge = math.huge
+  local range = pick.new_range(least, most)
+  if not measure.is_secondary then
+    query.range = range
+  end
   local any_fits = false
   local value_of = measure.value
   function query.fits(p)
-    local value = value_of(p)
-    if value < least then
-      if value > tiny then
-        tiny = value
-      end
-    elseif value > most then
-      if value < huge then
-        huge = value
-      end
-    else
-      any_fits = true
-      return true
-    end
-    return false
+    local fits = pick.is_in_range(range, value_of(p))
+    any_fits = any_fits or fits
+    return fits
   end
   local p = pick.by_topic(plan, query)
-  if not (any_fits or query.gave_up) and plan.budget.work > 0 then
+  if not (any_fits or query.gave_up or query.is_repeated) and plan.budget.work > 0 then
     holdings.size_gaps = holdings.size_gaps or {}
-    holdings.size_gaps[field] = { tiny = tiny, huge = huge }
+    holdings.size_gaps[field] = range
   end
   return p
 end

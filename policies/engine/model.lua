@@ -28,8 +28,9 @@ local model = {}
 ---@field entries engine.Holding[]
 ---@field by_topic table<string, engine.Holding>
 ---@field lightest? engine.LightPartition[] for pick.lua
----@field last_searches? table<engine.Member, engine.LastSearch> for pick.lua, by the receiving member
----@field size_gaps? table<string, { tiny: number, huge: number }> for load.lua, by the field of the sum
+---@field is_weighed? boolean see model.weigh
+---@field rankings? table<engine.Member, engine.TopicRanking> for pick.lua, by the receiving member
+---@field size_gaps? table<string, engine.LoadRange> for load.lua, by the field of the sum
 ---@field links? engine.Link[] for links.lua
 
 ---The numbers of a member's partitions in one topic.
@@ -38,6 +39,8 @@ local model = {}
 ---@field topic string
 ---@field replicated boolean
 ---@field owners string[] the owner or leader of each
+---@field lightest? number the lowest load among them; see model.weigh
+---@field heaviest? number the highest
 
 ---@class engine.LightPartition: engine.PartitionName
 ---@field load number
@@ -284,6 +287,16 @@ function model.holdings(plan, m)
   plan.holdings[m] = holdings
   charge(plan.budget, READ_WORK + 60 * #entries + math.min(3 * (m.singles + m.replicas), budget.ALLOWANCE / 10))
   return holdings
+end
+
+---Adds the range of the loads to each topic, so that a search can skip a topic without reading its partitions.
+---@type fun(plan: engine.Plan, holdings: engine.Holdings)
+function model.weigh(plan, holdings)
+  if not holdings.is_weighed then
+    holdings.is_weighed = true
+    plan.cluster:weigh(holdings.entries, plan.options.metric, plan.survey.mean)
+    charge(plan.budget, 30 * #holdings.entries)
+  end
 end
 
 ---Returns how many replicas of a topic the member will hold.

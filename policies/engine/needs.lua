@@ -131,6 +131,23 @@ function needs.each_listed(plan, queue, listed, visit)
   end
 end
 
+---Only the beginning of a long list can be sorted. This visits those partitions, and then the others that `each` has.
+---@param plan engine.Plan
+---@param queue engine.Queue
+---@param sorted engine.Partition[]
+---@param each fun(visit: engine.Visitor)
+---@param visit engine.Visitor
+function needs.each_sorted_first(plan, queue, sorted, each, visit)
+  local is_visited = {}
+  for _, p in ipairs(sorted) do
+    if not wants_more(plan, queue) or visit(p) then
+      return
+    end
+    is_visited[p] = true
+  end
+  each(function(p) return not is_visited[p] and visit(p) end)
+end
+
 ---Calls `visit` for the partitions of the list, in the order that the rules give them. A list of which the rules have
 ---held much is left for the next pass, so that the later lists get their turn.
 ---@type fun(plan: engine.Plan, queue: engine.Queue, list: engine.NeedList, visit: engine.Visitor)
@@ -142,16 +159,11 @@ function needs.each_in_list(plan, queue, list, visit)
   elseif (plan.held.in_list[list.key] or 0) >= require("engine.held").LIST_MAX or not wants_more(plan, queue) then
     return
   end
-  local is_visited = {}
+  local sorted = {}
   if plan.rule_calls.set.urgency[list.kind] then
-    for _, p in ipairs(require("engine.urgency").sort(plan, list)) do
-      if not wants_more(plan, queue) or visit(p) then
-        return
-      end
-      is_visited[p] = true
-    end
+    sorted = require("engine.urgency").sort(plan, list)
   end
-  list.each(function(p) return not is_visited[p] and visit(p) end)
+  needs.each_sorted_first(plan, queue, sorted, list.each, visit)
 end
 
 return needs

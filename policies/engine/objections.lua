@@ -153,7 +153,8 @@ end
 ---@param is_partner boolean? it follows another partition of its group, so the group is not checked again
 ---@return engine.Obstacle?
 function objections.to_move(plan, p, from, to, back, need, is_partner)
-  charge(plan.budget, CHECK_WORK)
+  local account = plan.budget
+  account.work = account.work - CHECK_WORK -- This is budget.charge, without the call.
   if from then -- A goal must not undo what an earlier one has achieved.
     local goals = plan.goals
     for i = 1, plan.position - 1 do
@@ -167,7 +168,7 @@ function objections.to_move(plan, p, from, to, back, need, is_partner)
     end
   end
   if plan.has_allowed then
-    charge(plan.budget, ALLOWED_WORK)
+    charge(account, ALLOWED_WORK)
   end
   local rules = plan.rules
   for i = 1, #rules do
@@ -203,6 +204,31 @@ function objections.to_move(plan, p, from, to, back, need, is_partner)
   end
   if plan.groups and from and not is_partner and (need or plan).cause.waits_for.partners then
     return object_to_group(plan, p, from, to, back)
+  end
+  return nil
+end
+
+---Returns true if a rule wants the partition's replica off the member.
+---@type fun(plan: engine.Plan, p: engine.Partition, m: engine.Member): boolean
+function objections.forbids_holder(plan, p, m)
+  for _, goal in ipairs(plan.rules) do
+    if goal.is_hard and goal.forbids(plan, p, m, m) then
+      return true
+    end
+  end
+  return false
+end
+
+---Returns the rule that keeps every replica off the member, if that is known. A member that a rule has emptied stays
+---the emptiest one, and each pass would otherwise use up its work in the search for something to give it.
+---@type fun(plan: engine.Plan, to: engine.Member): engine.Obstacle?
+function objections.to_member(plan, to)
+  if plan.shortcuts and plan.is_large then
+    for _, goal in ipairs(plan.rules) do
+      if goal.own_forbids and require("engine.shortcuts").forbids_all(plan, goal, to) then
+        return obstacles.of_goal(goal.name)
+      end
+    end
   end
   return nil
 end

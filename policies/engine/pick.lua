@@ -3,6 +3,7 @@
 -- spreads topics without additional moves.
 
 local budget = require "engine.budget"
+local fleet = require "engine.fleet"
 local model = require "engine.model"
 local objections = require "engine.objections"
 local obstacles = require "engine.obstacles"
@@ -15,6 +16,7 @@ local pick = {}
 ---@field from engine.Member
 ---@field to engine.Member
 ---@field fits? fun(p: engine.Partition): any
+---@field range? engine.LoadRange
 ---@field replicated? boolean only replicated partitions, or only the others
 ---@field least_gap? number skip the topics whose pick.topic_gap is lower
 ---@field looks? integer examine only this many partitions, in no order
@@ -23,11 +25,24 @@ local pick = {}
 ---@field obstacle? engine.Obstacle
 ---@field fallback? engine.Partition one that could move, but should stay if another can go
 ---@field gave_up? boolean
+---@field is_repeated? boolean the same search has failed before, so nothing was examined
 
----@class engine.LastSearch
----@field entries fun(): engine.Holding the rest of the topics that had the widest gap
----@field gap number
----@field measure? engine.Measure
+---The loads that a query accepts. It spares `fits` the topics that are wholly outside.
+---@class engine.LoadRange
+---@field least number
+---@field most number
+---@field below number the highest load that was too low
+---@field above number the lowest load that was too high
+
+---The topics of one member that may still have a partition for another one.
+---@class engine.TopicRanking
+---@field measure engine.Measure
+---@field by_gap table<number, engine.Holding[]>
+---@field gaps number[] the keys of `by_gap`, ascending
+---@field entries? fun(): engine.Holding the rest of the group that is being searched
+---@field gap? number that of this group
+---@field last? engine.Holding the topic in which the last search has ended
+---@field fails_below? number no partition with a lower load could move
 
 local MANY = 100 -- topics on one member from which ranking them is costly
 
@@ -106,36 +121,62 @@ function pick.in_topic(plan, entry, query)
   return nil
 end
 
----Continues among the topics that were best in the last search for this pair, which saves ranking them all again.
----@type fun(plan: engine.Plan, holdings: engine.Holdings, query: engine.Query): engine.Partition?
-local function resume(plan, holdings, query)
-  local last = holdings.last_searches and holdings.last_searches[query.to]
-  if not (last and query.measure and last.measure == query.measure) then
-    return nil
-  end
-  for entry in last.entries do
-    charge(plan.budget, 100)
-    local p = pick.topic_gap(plan, entry.topic, query.from, query.to) >= last.gap and pick.in_topic(plan, entry, query)
-    if p then
-      return p
-    elseif query.gave_up then
-      break
+---@type fun(least: number, most: number): engine.LoadRange
+function pick.new_range(least, most)
+  return { least = least, most = most, below = -math.huge, above = math.huge }
+end
+
+---Returns true if the range includes the load.
+---@type fun(range: engine.LoadRange, load: number): boolean
+function pick.is_in_range(range, load)
+  if load < range.least then
+    if load > range.below then
+      range.below = load
     end
+    return false
+  elseif load > range.most then
+    if load < range.above then
+      range.above = load
+    end
+    return false
   end
-  return nil
+  return true
+end
+
+---Notes in the query how close the skipped topics come to its range of loads.
+---@type fun(query: engine.Query, entry: engine.Holding): boolean
+local function is_out_of_range(query, entry)
+  local range = query.range
+  if entry.heaviest < range.least then
+    if entry.heaviest > range.below then
+      range.below = entry.heaviest
+    end
+    return true
+  elseif entry.lightest > range.most then
+    if entry.lightest < range.above then
+      range.above = entry.lightest
+    end
+    return true
+  end
+  return false
 end
 
 ---Groups the topics by pick.topic_gap. Returns the groups, and the gaps in ascending order.
----@type fun(plan: engine.Plan, entries: engine.Holding[], query: engine.Query): table, number[]
-local function group_by_gap(plan, entries, query)
+---@type fun(plan: engine.Plan, holdings: engine.Holdings, query: engine.Query): table, number[]
+local function group_by_gap(plan, holdings, query)
+  local entries = holdings.entries
   local from = query.from
   local to = query.to
   local held_by_target = model.holdings(plan, to).by_topic
   local replicated = query.replicated
   local least_gap = query.least_gap or -math.huge
   local is_ordered = not query.looks
+  local has_range = query.range and plan.is_large
   local by_gap = {}
   local gaps = {}
+  if has_range then
+    model.weigh(plan, holdings)
+  end
   charge(plan.budget, 100 + 45 * #entries)
   for i = 1, #entries do
     local entry = entries[i]
@@ -146,12 +187,14 @@ local function group_by_gap(plan, entries, query)
         gap = (#entry + (from.change[topic] or 0) - 0.5) / from.weight
           - (#(held_by_target[topic] or "") + (to.change[topic] or 0) + 0.5) / to.weight + 1
       end
-      local group = by_gap[gap]
-      if group then
-        group[#group + 1] = entry
-      elseif gap >= least_gap then
-        by_gap[gap] = { entry }
-        gaps[#gaps + 1] = gap
+      if gap >= least_gap and not (has_range and is_out_of_range(query, entry)) then
+        local group = by_gap[gap]
+        if group then
+          group[#group + 1] = entry
+        else
+          by_gap[gap] = { entry }
+          gaps[#gaps + 1] = gap
+        end
       end
     end
   end
@@ -159,23 +202,96 @@ local function group_by_gap(plan, entries, query)
   return by_gap, gaps
 end
 
+---@type fun(a: number, b: number): boolean
+local function is_less(a, b)
+  return a < b
+end
+
+---@type fun(ranking: engine.TopicRanking, query: engine.Query, entry: engine.Holding, gap: number)
+local function rank_again(ranking, query, entry, gap)
+  local group = ranking.by_gap[gap]
+  if group then
+    group[#group + 1] = entry
+  elseif gap >= (query.least_gap or -math.huge) then
+    ranking.by_gap[gap] = { entry }
+    fleet.insert(ranking.gaps, gap, is_less)
+  end
+end
+
+---Takes topics from the ranking until one has a partition that can move. Moves narrow the gaps, so a topic goes back
+---into the ranking if it has had one since it was ranked.
+---@type fun(plan: engine.Plan, ranking: engine.TopicRanking, query: engine.Query): engine.Partition?
+local function search_ranking(plan, ranking, query)
+  local from = query.from
+  local to = query.to
+  if ranking.last then
+    rank_again(ranking, query, ranking.last, pick.topic_gap(plan, ranking.last.topic, from, to))
+    ranking.last = nil
+  end
+  while (ranking.entries or ranking.gaps[1]) and plan.budget.work > 0 do
+    if not ranking.entries then
+      ranking.gap = table.remove(ranking.gaps)
+      ranking.entries = search.rotate(plan, ranking.by_gap[ranking.gap])
+      ranking.by_gap[ranking.gap] = nil
+    end
+    for entry in ranking.entries do
+      charge(plan.budget, 100)
+      local gap = pick.topic_gap(plan, entry.topic, from, to)
+      if gap < ranking.gap then
+        rank_again(ranking, query, entry, gap)
+      elseif not (query.range and entry.lightest and is_out_of_range(query, entry)) then
+        local p = pick.in_topic(plan, entry, query)
+        if p or query.gave_up then
+          ranking.last = entry
+          return p
+        end
+      end
+    end
+    ranking.entries = nil
+  end
+  return nil
+end
+
+---A member with many topics keeps their ranking for its next move to the same member. If a new ranking has nothing to
+---move, the pass does not repeat that search, unless heavier partitions may move by then.
+---@type fun(plan: engine.Plan, holdings: engine.Holdings, query: engine.Query): engine.Partition?
+local function search_many(plan, holdings, query)
+  holdings.rankings = holdings.rankings or {}
+  local ranking = holdings.rankings[query.to]
+  local range = query.range or pick.new_range(0, 0)
+  local fails_below
+  if ranking and ranking.measure == query.measure then
+    fails_below = ranking.fails_below
+    if fails_below and range.most < fails_below then
+      query.is_repeated = true
+      charge(plan.budget, 100)
+      return nil
+    end
+    local p = search_ranking(plan, ranking, query)
+    if p or query.gave_up then
+      return p
+    end
+  end
+  local by_gap, gaps = group_by_gap(plan, holdings, query)
+  ranking = { by_gap = by_gap, gaps = gaps, measure = query.measure, fails_below = fails_below }
+  holdings.rankings[query.to] = ranking
+  local p = search_ranking(plan, ranking, query)
+  if not (p or query.gave_up or query.fallback) then
+    ranking.fails_below = range.above
+  end
+  return p
+end
+
 ---Searches the current slice, in descending order of the topics' gaps.
 ---@type fun(plan: engine.Plan, query: engine.Query): engine.Partition?
 function pick.by_topic(plan, query)
   local holdings = model.holdings(plan, query.from)
-  local has_many = #holdings.entries > MANY
-  local resumed = has_many and resume(plan, holdings, query)
-  if resumed then
-    return resumed
+  if query.measure and #holdings.entries > MANY then
+    return search_many(plan, holdings, query) or query.fallback
   end
-  local by_gap, gaps = group_by_gap(plan, holdings.entries, query)
+  local by_gap, gaps = group_by_gap(plan, holdings, query)
   for i = #gaps, 1, -1 do
-    local entries = search.rotate(plan, by_gap[gaps[i]])
-    if has_many then
-      holdings.last_searches = holdings.last_searches or {}
-      holdings.last_searches[query.to] = { entries = entries, gap = gaps[i], measure = query.measure }
-    end
-    for entry in entries do
+    for entry in search.rotate(plan, by_gap[gaps[i]]) do
       local p = pick.in_topic(plan, entry, query)
       if p or query.gave_up then
         return p or query.fallback
@@ -200,12 +316,15 @@ local function list_lightest(plan, m, in_slice)
 end
 
 ---Searches the partitions with a load of at most `limit`, lightest first. Returns one or nil, and true if no other
----partition is light enough.
+---partition is light enough. The next search for the same two members continues where this one has ended.
 ---@type fun(plan: engine.Plan, query: engine.Query, limit: number, in_slice: boolean?): engine.Partition?, boolean?
 function pick.light(plan, query, limit, in_slice)
   local lightest = list_lightest(plan, query.from, in_slice)
-  for i = 1, #lightest do
+  lightest.next_for = lightest.next_for or {}
+  local next_for = lightest.next_for
+  for i = next_for[query.to] or 1, #lightest do
     local at = lightest[i]
+    next_for[query.to] = i
     if at.load > limit then
       return query.fallback, true
     end

@@ -73,6 +73,8 @@ local TRANSFERS_PER_SLOT = 4 -- transfers that need as many topics to choose fro
 local TRIAL_PERIODS = 3      -- times failover_after_s; a broker that is still slow is set aside again within it
 local FILLS_MEMBERS = { load = true, replicas = true, topics = true }
 
+planner.FEW_REPLICAS = 2000 -- Up to this size, no shortcuts are taken. Their spec changes it.
+
 ---Runs all steps. policies/rebalance.lua does the same in a form that users can edit.
 ---@type fun(cluster: table, params: table?, extra: engine.Extra?): engine.Intent[], string
 function planner.run(cluster, params, extra)
@@ -181,6 +183,23 @@ local function prepare_steps(plan)
   end
 end
 
+---On a small cluster, the shortcuts for a pushed `forbids` would cost more than they save.
+---@type fun(plan: engine.Plan): boolean
+local function needs_shortcuts(plan)
+  local has_rule = false
+  for _, goal in ipairs(plan.rules) do
+    has_rule = has_rule or goal.own_forbids ~= nil
+  end
+  if not has_rule then
+    return false
+  end
+  local replicas = 0
+  for _, m in ipairs(plan.members) do
+    replicas = replicas + m.singles + m.replicas
+  end
+  return replicas > planner.FEW_REPLICAS
+end
+
 ---The core audits the layout through the rebalance policy, which knows the parameters. Such a run plans nothing.
 ---@type fun(cluster: table, params: table?, extra: engine.Extra?): engine.Plan
 function planner.begin(cluster, params, extra)
@@ -190,6 +209,9 @@ function planner.begin(cluster, params, extra)
   cluster:check_params(params or {})
   plan.is_audit = audit_part ~= nil
   local is_enabled = plan.slots.moves > 0
+  if plan.is_pushed and needs_shortcuts(plan) then
+    require("engine.shortcuts").start(plan)
+  end
   disks.read(plan)
   flight.review_moves(plan)
   plan.is_pressing = is_enabled and plan.slots.moves <= 0 and constraints.is_pressing(plan)

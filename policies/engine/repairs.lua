@@ -119,12 +119,7 @@ local function each_largest_first(plan, queue, each, visit)
     return a.bytes > b.bytes or a.bytes == b.bytes and position[a] < position[b]
   end)
   budget.charge(plan.budget, 200 * #sorted)
-  for _, p in ipairs(sorted) do
-    if not needs.wants_more(plan, queue) or visit(p) then
-      return
-    end
-  end
-  each(function(p) return not position[p] and visit(p) end)
+  needs.each_sorted_first(plan, queue, sorted, each, visit)
 end
 
 ---The dead members that no goal forbids must not use up the work, so they get half of what is left. The goal's

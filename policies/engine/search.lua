@@ -11,6 +11,8 @@ local slots = require "engine.slots"
 
 local search = {}
 
+local FRUITFUL = 10 -- changes from one slice
+
 ---Returns true while the current step has a free slot and work left.
 ---@type fun(plan: engine.Plan): boolean
 function search.is_open(plan)
@@ -69,6 +71,29 @@ end
 ---@type fun(plan: engine.Plan, run: fun(): any)
 function search.each_slice_while_open(plan, run)
   search.each_slice(plan, function() return slots.free(plan) <= 0 or run() end)
+end
+
+---The same for a search that can exhaust a slice of a large cluster long before the slots are full. A slice that has
+---yielded many changes gets its work back, and the search goes on with the next one.
+---@type fun(plan: engine.Plan, run: fun(): any)
+function search.fill_slots(plan, run)
+  local start = #plan.intents
+  for _ = 1, plan.slices do
+    local planned = #plan.intents
+    local work = plan.budget.work
+    if work <= 0 or slots.free(plan) <= 0 or run() then
+      return
+    elseif #plan.intents > start then
+      if #plan.intents < planned + FRUITFUL or plan.slices == 1 or slots.free(plan) <= 0 then
+        return
+      end
+      budget.refund(plan.budget, work)
+      if budget.is_half_spent(plan.budget) then
+        return
+      end
+    end
+    plan.slice = plan.slice % plan.slices + 1
+  end
 end
 
 return search

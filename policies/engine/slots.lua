@@ -212,6 +212,13 @@ function slots.take_transfer(plan)
   end
 end
 
+---Gives back the move slot of a handover. A rule that empties a large member would otherwise be slower than a drain,
+---whose leaderships the core transfers without a slot.
+---@type fun(plan: engine.Plan)
+function slots.refund_move(plan)
+  plan.slots.moves = plan.slots.moves + 1
+end
+
 ---Keeps the later steps from taking what a repair is waiting for.
 ---@type fun(plan: engine.Plan)
 function slots.reserve(plan)

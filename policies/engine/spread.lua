@@ -10,9 +10,12 @@ local function site_cost(_, p, m, from)
   if m.lacks_site and m ~= from and #members > (from and 1 or 0) then
     return 1 -- It may share a site with another replica.
   end
-  for i = 1, site and #members or 0 do
-    if members[i].site == site and members[i] ~= from then
-      peers = peers + 1
+  if site then
+    for i = 1, #members do
+      local other = members[i]
+      if other.site == site and other ~= from then
+        peers = peers + 1
+      end
     end
   end
   return peers

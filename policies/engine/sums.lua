@@ -220,9 +220,16 @@ function sums.summarize(plan, sum, pool)
   return sum.summaries[pool]
 end
 
+---If the sites are far apart, no member is near the pool's mean. A member that has given a heavy partition to a new one
+---could then give it no light ones, although it has far more replicas. That must not end the rest of a fleet, though.
+---@type fun(plan: engine.Plan, from: engine.Member, to: engine.Member): boolean
+local function is_filling(plan, from, to)
+  return plan.is_resting == false and from.replicas / from.size > (1 + plan.options.tolerance) * to.replicas / to.size
+end
+
 ---Returns the most that a later goal may shift: downhill, or within half of the tolerance around the mean. Noise would
 ---reverse a move that merely swaps two members' loads, so downhill ends where they are level. A further metric keeps
----only a margin, and may use the mean of their site.
+---only a margin. It may use the mean of their site, and so may the counts while a large fleet fills a member.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member): number
 function sums.find_limit(plan, sum, from, to)
   local pool = plan.pool_of[to.pool]
@@ -237,7 +244,9 @@ function sums.find_limit(plan, sum, from, to)
   local margin = gap
   if plan.goal.metric then
     margin = tolerance
-    mean = from.site == to.site and summary.site_means[to.site] or mean
+  end
+  if from.site == to.site and (plan.goal.metric or plan.is_large and is_filling(plan, from, to)) then
+    mean = summary.site_means[to.site] or mean
   end
   local downhill = (gap - margin / 2) * math.min(from_scale, to_scale)
   local near_mean = math.min(from_sum - (mean - tolerance / 4) * from_scale, (mean + tolerance / 4) * to_scale - to_sum)

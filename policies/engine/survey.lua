@@ -42,26 +42,45 @@ local SLICE = 4000     -- partitions of one member to read at a time
 local SLOT_TOPICS = 16 -- topics in a slice for each move slot
 local NOISE = 0.001    -- of a disk
 
----Divides the topics into slices. Few slots need few topics to choose from, so the slices are thinner then.
----@type fun(plan: engine.Plan, slot_count: integer)
-function survey.set_slices(plan, slot_count)
-  local most = 0
+---Divides the topics into that many slices.
+---@type fun(plan: engine.Plan, slices: integer)
+function survey.divide(plan, slices)
   local members = plan.members
   local holdings = plan.holdings
+  if plan.slices then
+    for i = 1, #members do
+      local held = holdings[members[i]]
+      if held then
+        held.slice = nil
+      end
+    end
+  end
+  plan.slices = slices
+  plan.slice = plan.seed % slices + 1
+end
+
+---Returns true if one pass cannot read all partitions, and the most that any member holds.
+---@type fun(plan: engine.Plan): boolean, integer
+function survey.is_large(plan)
+  local most = 0
+  local members = plan.members
   for i = 1, #members do
     local m = members[i]
     local held = m.singles + m.replicas
     if held > most then
       most = held
     end
-    if holdings[m] then
-      holdings[m].slice = nil
-    end
   end
+  return most * #members > SLICE, most
+end
+
+---Chooses the number of slices. Few slots need few topics to choose from, so the slices are thinner then.
+---@type fun(plan: engine.Plan, slot_count: integer)
+function survey.set_slices(plan, slot_count)
+  local is_large, most = survey.is_large(plan)
   local thin = math.min(most, plan.cluster:overview().topics) // (SLOT_TOPICS * math.max(slot_count, 8))
-  plan.slices = math.max(most // SLICE + 1, thin)
-  plan.slice = plan.seed % plan.slices + 1
-  plan.is_large = most * #members > SLICE
+  survey.divide(plan, math.max(most // SLICE + 1, thin))
+  plan.is_large = is_large
 end
 
 ---Sets each member's `disk_bytes` and returns the mean, or nil if no capacity is known. An unreported disk is assumed

@@ -14,6 +14,7 @@ local worklist = {}
 ---@field checks engine.Check[]
 ---@field items engine.Item[]
 ---@field left table<string, integer> by state, the partitions that it has not examined
+---@field found integer the number of findings in all items
 ---@field is_whole? boolean
 
 ---@class engine.Check
@@ -28,6 +29,7 @@ local worklist = {}
 ---@field state string
 ---@field found engine.Finding[]
 ---@field is_moving? boolean
+---@field took_shortcut? boolean
 
 ---@class engine.Finding: engine.PartitionName
 ---@field check engine.Check
@@ -39,6 +41,10 @@ local PENDING = { "changed", "open", "stale" }
 local EXAMINED = 8000 -- partitions in one run, times the checks on each
 local KEPT = 1000     -- partitions that may stay in memory afterwards
 local SKIP_COST = 2   -- An item to which no goal applies counts as this many partitions.
+local FOUND_PER_SLOT = 2
+local FOUND_MAX = 500 -- The work of one step is not enough for more moves.
+local FOUND_SPARE = 32
+local ACTIVE_S = 30   -- A move this recent shows that the rebalance is making progress.
 
 -- ---- the checks ----
 
@@ -83,12 +89,31 @@ local function list_checks(plan)
   return checks
 end
 
--- Adds the item's partitions that fail the check to `item.found`. Returns false if the goal does not apply.
----@type fun(plan: engine.Plan, check: engine.Check, item: engine.Item): boolean
+---Runs a check of `forbids` without reading the partitions, if the rule allows that. Returns its effort, or else nil.
+---@type fun(plan: engine.Plan, check: engine.Check, item: engine.Item): integer?
+local function run_shortcut(plan, check, item)
+  local numbers, is_moving = require("engine.shortcuts").list_forbidden(plan, check.goal, item)
+  if not numbers then
+    return nil
+  end
+  for _, number in ipairs(numbers) do
+    table.insert(item.found, { topic = item.topic, partition = number, check = check, is_unmet = true })
+  end
+  item.is_moving = item.is_moving or is_moving
+  item.took_shortcut = true
+  return math.min(item.count, SKIP_COST + #numbers)
+end
+
+-- Adds the item's partitions that fail the check to `item.found`. Returns its effort, counted in partitions.
+---@type fun(plan: engine.Plan, check: engine.Check, item: engine.Item): integer
 local function run_check(plan, check, item)
   local goal, test, planning = check.goal, TESTS[check.hook], plan.goal
   if goal.applies and not goal.applies(plan, item.topic) and not goal.held_topics[item.topic] then
-    return false
+    return math.min(item.count, SKIP_COST)
+  end
+  local effort = plan.shortcuts and check.hook == "forbids" and goal.own_forbids and run_shortcut(plan, check, item)
+  if effort then
+    return effort
   end
   plan.goal = planning and goal
   for number = item.first, item.first + item.count - 1 do
@@ -105,24 +130,50 @@ local function run_check(plan, check, item)
     end
   end
   plan.goal = planning
-  return true
+  return item.count
 end
 
 -- ---- one run's part of the list ----
+
+---Returns true if the findings can fill the free slots, even if some of them have no target.
+---@type fun(plan: engine.Plan, count: integer): boolean
+function worklist.is_plenty(plan, count)
+  return not plan.is_audit and count >= math.min(FOUND_PER_SLOT * plan.slots.moves, FOUND_MAX) + FOUND_SPARE
+end
+
+---Returns what an item that has taken a shortcut counts against the run's limit. Its low `effort` lets a run go much
+---further. That is worth the time in an audit, and in a pass that has findings, but too few for its slots. While
+---replicas keep moving, the findings are likely to have targets, so a pass stops as soon as it has enough.
+---@type fun(plan: engine.Plan, batch: engine.Batch, item: engine.Item, effort: integer): integer
+local function weigh_shortcut(plan, batch, item, effort)
+  local is_plenty = worklist.is_plenty(plan, batch.found)
+  if is_plenty and not batch.is_whole and plan.now - model.totals(plan).moved_at < ACTIVE_S then
+    return EXAMINED
+  elseif is_plenty or item.state == "settled" or batch.found == 0 and not plan.is_audit then
+    return item.count
+  end
+  return effort
+end
 
 -- Examines items until about `limit` partitions are done, and returns that number. It always takes one item, so that
 -- urgent work cannot starve a queue.
 ---@type fun(plan: engine.Plan, batch: engine.Batch, state: string, queue: table, limit: integer): integer
 local function examine_queue(plan, batch, state, queue, limit)
-  local used, left = 0, queue.partitions
+  local used = 0
+  local left = queue.partitions
   for _, item in ipairs(queue) do
-    local applies = false
-    item.state, item.found = state, {}
+    local effort = 0
+    item.state = state
+    item.found = {}
     for _, check in ipairs(batch.checks) do
-      applies = run_check(plan, check, item) or applies
+      effort = math.max(effort, run_check(plan, check, item))
     end
     table.insert(batch.items, item)
-    used = used + (applies and item.count or math.min(item.count, SKIP_COST))
+    batch.found = batch.found + #item.found
+    if item.took_shortcut then
+      effort = weigh_shortcut(plan, batch, item, effort)
+    end
+    used = used + effort
     left = left - item.count
     if used >= limit or plan.budget.work <= 0 then
       break
@@ -166,7 +217,7 @@ end
 ---@type fun(plan: engine.Plan): engine.Batch
 function worklist.read(plan)
   if not plan.batch then
-    plan.batch = { checks = list_checks(plan), items = {}, left = {} }
+    plan.batch = { checks = list_checks(plan), items = {}, left = {}, found = 0 }
     if plan.batch.checks[1] then
       with_own_work(plan, examine, plan.batch)
     end

@@ -1,13 +1,15 @@
 -- Runs the test kit of 0.6.0 and today's on the same clusters, pass by pass, and compares every decision: its intents
 -- in their order, its reason, its log and its warnings. A run ends where the cluster needs a repair, because repairs
--- have another order now. SCALE=full draws more clusters.
+-- have another order now. Large clusters get other moves, so only their results are compared. SCALE=full draws more
+-- clusters.
 
 local release = require "cluster.release"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 local SEEDS = os.getenv("SCALE") == "full" and 12 or 2
-local PARTS = { "small", "troubled", "checker", "workers", "reports", "large" }
+local PARTS = { "small", "troubled", "checker", "workers", "reports" }
 local GROWTH = 1.03 -- of the instructions that the sandbox counts in any one decision
+local SPREAD_EXCESS = 0.01 -- of the mean
 -- 0.6.0 takes any two opposite moves for an exchange, even if they are unrelated, and lets the second exceed
 -- its members' share of the slots. These runs part there.
 local FALSE_EXCHANGES = {
@@ -79,6 +81,19 @@ local function drop_parted(decisions, is_parting)
 	return kept
 end
 
+-- Returns the sum of each figure that plans/outcomes.lua prints, and the `count` of the clusters.
+local function sum_outcomes(program)
+	local sums = { count = 0 }
+	local output = release.run("%s run tests/compat/plans/outcomes.lua %d", program, math.max(2, SEEDS // 2))
+	for line in output:gmatch("[^\n]+") do
+		for name, value in line:gmatch("\t([^=]+)=([^\t]+)") do
+			sums[name] = (sums[name] or 0) + tonumber(value)
+		end
+		sums.count = sums.count + 1
+	end
+	return sums
+end
+
 describe("the decisions of 0.6.0", function()
 	if not release.tree then return pending(release.missing) end
 
@@ -104,6 +119,19 @@ describe("the decisions of 0.6.0", function()
 	end
 
 	if release.version ~= "0.6.0" then return end
+
+	-- Any other choice of partitions changes one cluster's result by a few percent either way, so the sums are compared.
+	it("about large clusters are no better than today's", function()
+		local old, new = sum_outcomes(release.veena), sum_outcomes(VEENA)
+		assert(old.count >= 10 and new.count == old.count)
+		for name, most in pairs { moves = 1.01, bytes = 1.01, instructions = GROWTH } do
+			assert(new[name] <= most * old[name], ("%s: %.0f instead of %.0f"):format(name, new[name], old[name]))
+		end
+		for _, name in ipairs { "spread of bytes", "spread of replicas", "spread of leaders" } do
+			local excess = (new[name] - old[name]) / old.count
+			assert(excess <= SPREAD_EXCESS, ("the %s is %.3f higher"):format(name, excess))
+		end
+	end)
 
 	it("that a cluster is balanced stands, so that an upgrade copies nothing", function()
 		local folder = release.run("mktemp -d"):match("%S+")

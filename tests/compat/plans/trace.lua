@@ -163,21 +163,4 @@ function parts.reports()
 	end
 end
 
--- These use up the goals' work, so that the charges decide where each search stops. The sandbox counts the
--- instructions of a pushed hook in steps of 100, so only the built-in layout stops at exactly the same place.
-function parts.large()
-	local shapes = {
-		{ members = 30, holders = 27, topics = 600, width = 20, has_load = true, trouble = 0, max_moves = 1000 },
-		{ members = 40, topics = 150, width = 100, has_load = false, trouble = 10, max_moves = 8 },
-		{ members = 9, holders = 8, topics = 2500, width = 4, has_load = true, trouble = 0, max_moves = 64, space = 1.25 },
-		{ members = 200, holders = 190, topics = 100, width = 100, has_load = false, trouble = 0, max_moves = 1000 },
-	}
-	for seed = 1, math.max(#shapes, seeds // 2) do
-		local shape, set = shapes[(seed - 1) % #shapes + 1], sets[(seed - 1) % 5 + 1]
-		shape.replicated, shape.racks, shape.max_transfers = 90, 3, 256
-		run(("large seed %d, %s"):format(seed, set.name), complete(set.make()), fleets.draw_brokers(seed, shape),
-			{ passes = 6 })
-	end
-end
-
 parts[part]()

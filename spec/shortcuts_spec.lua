@@ -1,8 +1,9 @@
 -- The engine remembers and skips the results of a pushed `forbids`. That must never change an answer, whatever the hook
 -- reads or writes. SCALE=full draws more cases.
 
+local veena = require "veena.spec" -- It provides the next one.
+
 local dice = require "veena.spec.dice"
-local veena = require "veena.spec"
 
 local SEEDS = os.getenv("SCALE") == "full" and 2000 or 40
 local PASSES = 3

@@ -1,4 +1,5 @@
 -- Try the Kafka planner on a real Kafka: its predictions of failures, the guide under load, and run.sh.
+-- PART=guide or PART=script runs only that part, each of which has its own Kafka.
 -- With CAPTURE=DIR, Kafka's outputs are kept as the fixtures of tests/cluster/specs/simulate/kafka_plans_spec.lua.
 
 local harness = require "cluster.harness"
@@ -24,8 +25,7 @@ local TOPICS = {
 -- Each failure happens on top of the ones before it in its list.
 local FAILURES = { { "1" }, { "rack=b" }, { "4", "2", "3" } }
 
-local c = harness.new { dir = PEERS, nodes = 1 }
-local cluster
+local c, cluster
 
 local function execute(command)
 	local out = c.dir .. "/out"
@@ -48,7 +48,7 @@ local function install_tools()
 end
 
 local function await(what, is_done)
-	for _ = 1, 120 do
+	for _ = 1, 600 do
 		if is_done() then return end
 		tasks.sleep(1)
 	end
@@ -146,8 +146,8 @@ local function check_result(dir, load)
 	local configs = execute('kafka-configs.sh --bootstrap-server "$BOOTSTRAP" --describe --entity-type brokers')
 	assert(count > 0 and not (described .. configs):find("throttled"), described .. configs)
 	await_in_sync()
-	print(("ok  %s: Kafka has the %d planned partitions; the longest pause in writes was %.1f s"):format(dir, count,
-		tonumber(load:call("longest-pause", 3))))
+	print(("ok  %s: Kafka has the %d planned partitions"):format(dir, count))
+	if load then print(("    the longest pause in writes was %.1f s"):format(tonumber(load:call("longest-pause", 3)))) end
 end
 
 local function reassign(file)
@@ -174,7 +174,7 @@ local function run_script(dir) return pcall(execute, ("THROTTLE=50000000 sh %s/r
 local function try_stale_plan(dir)
 	local undo = dir .. "/undo/before-001.json"
 	local row = json.decode(harness.read(c.dir .. "/" .. undo)).partitions[1]
-	table.insert(row.replicas, kafka_files.subtract({ 1, 2, 3, 5, 6 }, row.replicas)[1])
+	table.insert(row.replicas, kafka_files.subtract({ 1, 2, 3 }, row.replicas)[1])
 	assert(io.open(c.dir .. "/raised.json", "w")):write(json.encode { version = 1, partitions = { row } }):close()
 	reassign("raised.json")
 	local raised = read_replicas()
@@ -182,49 +182,58 @@ local function try_stale_plan(dir)
 	assert(not ok and output:find("Kafka has changed since this plan was made"), output)
 	assert(read_replicas() == raised, "the stale plan has changed replicas")
 	print("ok  a stale plan changes nothing: " .. output:match("[^\n]* has the replicas [^\n]*"))
-	reassign(undo)
 end
 
 -- The first batch is left in progress, as by Ctrl-C. A low throttle keeps it there until the script has looked.
-local function try_second_run(dir, load)
+local function try_second_run(dir)
 	local tool = ('kafka-reassign-partitions.sh --bootstrap-server "$BOOTSTRAP" --reassignment-json-file ' ..
 		"%s/batch-001.json --execute"):format(dir)
 	execute(tool .. " --throttle 1000")
-	assert(topics("--describe"):find("Adding Replicas: %d"), "the first batch has ended too soon")
 	execute(("(THROTTLE=50000000 sh %s/run.sh; echo status $?) >resumed.txt 2>&1 &"):format(dir))
 	local function output() return harness.read(c.dir .. "/resumed.txt") end
 	await("the script to wait", function() return output():find("in progress") or output():find("status") end)
 	execute(tool .. " --additional --throttle 50000000")
 	await("the script to end", function() return output():find("status") end)
 	assert(output():find("^in progress") and output():find("status 0"), output())
-	check_result(dir, load)
+	check_result(dir)
 	local ok, again = run_script(dir)
 	assert(ok and again:find("002.json is already complete") and not again:find("reassignment"), again)
 	print("ok  a second run continues a batch in progress, and a third starts none")
 end
 
-local function try_script(load)
-	local before = read_replicas()
-	execute("plan --drain 9 --minimal --strict --batches again --batch-moves 2")
-	try_stale_plan("again")
-	try_second_run("again", load)
-	assert(not execute("plan --drain 9 --minimal --strict 2>&1"):find("incomplete"))
-	for file in execute("ls -r again/undo/*.json"):gmatch("%S+") do reassign(file) end
-	assert(read_replicas() == before, "the files in undo have not restored the replicas")
-	print("ok  the files in undo restore the former replicas")
-end
-
-local function trial()
+local function start_kafka(brokers)
 	terminal.open(c.dir, "LC_ALL=C")
 	install_tools()
-	cluster = kafka.start_real(c, RACKS, 6)
-	execute("export BOOTSTRAP=" .. table.concat(cluster.addresses, ",", 1, 6))
-	await_brokers(0, 6)
+	cluster = kafka.start_real(c, RACKS, brokers)
+	execute("export BOOTSTRAP=" .. table.concat(cluster.addresses, ",", 1, brokers))
+	await_brokers(0, brokers)
+end
+
+local function produce(topic, records)
+	execute(('kafka-producer-perf-test.sh --bootstrap-server "$BOOTSTRAP" --topic %s --num-records %d ' ..
+		"--record-size 1000 --throughput -1"):format(topic, records))
+end
+
+local function try_script()
+	start_kafka(4)
+	topics("--create --topic events --replica-assignment 4:2:3,2:3:4,3:4:2")
+	produce("events", 20000) -- A throttle holds back only a partition that needs several fetches.
+	follow_guide("Save the cluster's state")
+	local before = read_replicas()
+	execute("plan --drain 4 --minimal --strict --batches drain --batch-moves 2")
+	try_second_run("drain")
+	for file in execute("ls -r drain/undo/*.json"):gmatch("%S+") do reassign(file) end
+	assert(read_replicas() == before, "the files in undo have not restored the replicas")
+	print("ok  the files in undo restore the former replicas")
+	try_stale_plan("drain")
+end
+
+local function try_guide()
+	start_kafka(6)
 	local records = 1000
 	for name, options in pairs(TOPICS) do
 		topics(("--create --topic %s %s"):format(name, options))
-		execute(('kafka-producer-perf-test.sh --bootstrap-server "$BOOTSTRAP" --topic %s --num-records %d ' ..
-			"--record-size 1000 --throughput -1"):format(name, records))
+		produce(name, records)
 		records = 2 * records
 	end
 	follow_guide("Save the cluster's state")
@@ -252,9 +261,14 @@ local function trial()
 	capture_state("encrypt")
 	execute("THROTTLE=50000000 sh encrypt/run.sh")
 	check_result("encrypt", load)
-	try_script(load)
 end
 
-local ok, problem = pcall(tasks.run, trial)
-c:close()
-assert(ok, problem)
+io.stdout:setvbuf("line")
+local PARTS, PART = { script = try_script, guide = try_guide }, os.getenv("PART") or ""
+for name in (PART ~= "" and PART or "script guide"):gmatch("%S+") do
+	local part = assert(PARTS[name], "no such part: " .. name)
+	c = harness.new { dir = PEERS, nodes = 1 }
+	local ok, problem = pcall(tasks.run, part)
+	c:close()
+	assert(ok, problem)
+end

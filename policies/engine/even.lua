@@ -31,7 +31,7 @@ local charge = budget.charge
 local function try_pair(plan, measure, query)
   local from = query.from
   local to = query.to
-  local is_final = true
+  local is_final = true ---@type boolean?
   local p
   query.obstacle = objections.to_member(plan, to)
   if not query.obstacle then

@@ -16,7 +16,7 @@ local model = {}
 ---@field holders table<string, table<string, integer>> by topic and member id, the stored number of replicas
 ---@field led table<string, table> by topic, the change of each member's leaderships, and the `stored` numbers
 ---@field holdings table<engine.Member, engine.Holdings>
----@field lightest table<engine.Member, engine.LightPartition[]>
+---@field lightest table<engine.Member, engine.LightList>
 ---@field totals? engine.Survey
 ---@field mean_bytes? number the size that is assumed for an unreported partition
 ---@field bytes_per_replica? number used disk space, divided by the replicas
@@ -27,7 +27,7 @@ local model = {}
 ---@field slice? integer
 ---@field entries engine.Holding[]
 ---@field by_topic table<string, engine.Holding>
----@field lightest? engine.LightPartition[] for pick.lua
+---@field lightest? engine.LightList for pick.lua
 ---@field is_weighed? boolean see model.weigh
 ---@field rankings? table<engine.Member, engine.TopicRanking> for pick.lua, by the receiving member
 ---@field size_gaps? table<string, engine.LoadRange> for load.lua, by the field of the sum
@@ -41,6 +41,10 @@ local model = {}
 ---@field owners string[] the owner or leader of each
 ---@field lightest? number the lowest load among them; see model.weigh
 ---@field heaviest? number the highest
+
+---@class engine.LightList
+---@field [integer] engine.LightPartition
+---@field next_for? table<engine.Member, integer> by the receiving member, where pick.light continues
 
 ---@class engine.LightPartition: engine.PartitionName
 ---@field load number

@@ -146,7 +146,7 @@ end
 ---Notes in the query how close the skipped topics come to its range of loads.
 ---@type fun(query: engine.Query, entry: engine.Holding): boolean
 local function is_out_of_range(query, entry)
-  local range = query.range
+  local range = query.range --[[@as engine.LoadRange]]
   if entry.heaviest < range.least then
     if entry.heaviest > range.below then
       range.below = entry.heaviest
@@ -301,7 +301,7 @@ function pick.by_topic(plan, query)
   return query.fallback
 end
 
----@type fun(plan: engine.Plan, m: engine.Member, in_slice: boolean?): engine.LightPartition[]
+---@type fun(plan: engine.Plan, m: engine.Member, in_slice: boolean?): engine.LightList
 local function list_lightest(plan, m, in_slice)
   local metric = plan.options.metric
   if in_slice then
@@ -320,8 +320,8 @@ end
 ---@type fun(plan: engine.Plan, query: engine.Query, limit: number, in_slice: boolean?): engine.Partition?, boolean?
 function pick.light(plan, query, limit, in_slice)
   local lightest = list_lightest(plan, query.from, in_slice)
-  lightest.next_for = lightest.next_for or {}
-  local next_for = lightest.next_for
+  local next_for = lightest.next_for or {}
+  lightest.next_for = next_for
   for i = next_for[query.to] or 1, #lightest do
     local at = lightest[i]
     next_for[query.to] = i

@@ -124,7 +124,7 @@ end
 ---Returns what is known about the goal's hook as its variables are now, or nil if nothing can be.
 ---@type fun(plan: engine.Plan, goal: engine.Goal): engine.Memo?
 local function read_memo(plan, goal)
-  local state = plan.shortcuts
+  local state = plan.shortcuts --[[@as engine.Shortcuts]]
   if plan.called then
     plan.called = nil
     for _, other in ipairs(plan.rules) do
@@ -233,7 +233,7 @@ end
 
 ---Returns the replicas of the item that are not on a `permitted` member, as a flat list of numbers and ids, and whether
 ---a partition is moving. For such a partition only the model knows which members count.
----@type fun(plan: engine.Plan, item: engine.Item, permitted: table<string, boolean>): any[], boolean
+---@type fun(plan: engine.Plan, item: engine.Item, permitted: table<string, any>): any[], boolean
 local function list_replicas(plan, item, permitted)
   local stored = plan.cluster:other_holders(item.topic, item.first, item.count, permitted)
   local read = plan.partitions[item.topic]
@@ -259,7 +259,7 @@ local function list_replicas(plan, item, permitted)
       at = at + 2
     end
     if p then
-      is_moving = is_moving or p.busy
+      is_moving = is_moving or p.busy == true
       for _, m in ipairs(p.members) do
         list[#list + 1] = number
         list[#list + 1] = m.id
@@ -280,7 +280,7 @@ function shortcuts.list_forbidden(plan, goal, item)
     return nil
   end
   local scope = scope_of_labels(plan, memo, topic)
-  local permitted = scope.permitted
+  local permitted = scope.permitted ---@type table<string, any>
   local for_anyone = ask_about_topic(plan, memo, topic, "holders", ANYONE)
   if for_anyone == false then
     permitted = plan.by_id

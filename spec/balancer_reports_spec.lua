@@ -397,7 +397,7 @@ describe("a growing fleet with sizes", function()
   local sizes = { { brokers = 30, topics = 600, passes = 28, moves = 2470 } }
   if FULL then
     table.insert(sizes, { brokers = 99, topics = 8334 })
-    table.insert(sizes, { brokers = 969, topics = 8334, passes = 300, moves = 29500 })
+    table.insert(sizes, { brokers = 969, topics = 8334, passes = 200, moves = 29000 })
   end
   for _, size in ipairs(sizes) do
     local brokers, topics = size.brokers, size.topics

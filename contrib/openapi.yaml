@@ -5189,6 +5189,7 @@ components:
           description: "How many replicas it holds, including those that it leads"
           format: int64
           minimum: 0
+        site: { type: string, description: "Its tag, or else its label, that the setting site_tag names" }
         status:
           type: string
           description: "Whether the liveness policy has marked it dead. A member that is down stays alive until then."
@@ -6116,6 +6117,7 @@ components:
               description: "How many replicas it holds, including those that it leads"
               format: int64
               minimum: 0
+            site: { type: string, description: "Its tag, or else its label, that the setting site_tag names" }
             status:
               type: string
               description: "Whether the liveness policy has marked it dead. A member that is down stays alive until then."

@@ -37,13 +37,24 @@ local function check_dashes(verb, call)
   end
 end
 
+---@param verb table
+---@param c table
+---@param call table
+---@return integer? exit_code
+local function resolve_and_run(verb, c, call)
+  if verb.members_from or next(call.options) then
+    require("veena.commands.worker_names").resolve_call(verb, c, call)
+  end
+  return verb.run(c, call)
+end
+
 local function run_verb(verb, c, call)
   local global = call.global
   local _ <close> = terminal.override(output, "no_headers", global["no-headers"])
   local _ <close> = terminal.override(output, "style", global.style)
   local _ <close> = terminal.override(c, "global", global)
   local _ <close> = terminal.override(global, "clock", {}) -- All requests of the command share --timeout.
-  local ok, result = pcall(verb.run, c, call)
+  local ok, result = pcall(resolve_and_run, verb, c, call)
   if ok then
     return result
   elseif type(result) == "table" and result.answer and global.json and not call.is_function then

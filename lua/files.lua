@@ -5,16 +5,32 @@ local client = require "veena.client"
 
 local files = {}
 
--- "-" is standard input.
-function files.read(name)
+local POLICY_BYTES_MAX = 512 * 1024
+
+---@param file file*
+---@param most integer?
+---@return string?
+local function read_text(file, most)
+  if not most then
+    return file:read("a")
+  end
+  local text, problem = file:read(most)
+  if not text and not problem then
+    return ""
+  end
+  return text
+end
+
+-- "-" is standard input. With `most`, it reads no more than that many bytes.
+function files.read(name, most)
   if name == "-" then
-    return io.read("a")
+    return read_text(io.input(), most)
   end
   local file, why = io.open(name, "rb")
   if not file then
     client.fail(EXIT.FAILED, why)
   end
-  local text = file:read("a")
+  local text = read_text(file --[[@as file*]], most)
   file:close()
   if not text then
     client.fail(EXIT.FAILED, name .. " cannot be read")
@@ -75,6 +91,19 @@ function files.quoted(text)
   return "'" .. text:gsub("'", "'\\''") .. "'"
 end
 
+---Returns a path as a word of a command that a hint prints, with quotes only if it needs them.
+---@param path string
+---@return string
+function files.shell_word(path)
+  if path:find("^%-.") then
+    path = "./" .. path
+  end
+  if path:find("^[%w_./@%%+:,-]+$") then
+    return path
+  end
+  return files.quoted(path)
+end
+
 ---Creates a directory and its parents. Writing a file there reports a failure.
 ---@param path string
 function files.make_directory(path)
@@ -108,8 +137,10 @@ end
 
 -- A policy's text. What an editor saved in another encoding is named here; a server could only say that a body is odd.
 function files.read_policy(name)
-  local text = files.read(name)
-  if not utf8.len(text) or text:find("\0", 1, true) then
+  local text = files.read(name, POLICY_BYTES_MAX + 1)
+  if #text > POLICY_BYTES_MAX then
+    client.fail(EXIT.FAILED, name .. " is not a readable file of at most 512 KiB")
+  elseif not utf8.len(text) or text:find("\0", 1, true) then
     client.fail(EXIT.FAILED, name .. " is not valid UTF-8; save it as UTF-8")
   end
   return text

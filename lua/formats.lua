@@ -50,7 +50,7 @@ local function one_document(text, is_list, has_failed)
 end
 
 -- The word by which other commands refer to the record.
-local function name_of(record, page)
+function formats.name_of(record, page)
   local topic = record.topic or page.topic
   if topic and record.partition then
     return ("%s/%d"):format(topic, record.partition)
@@ -73,7 +73,7 @@ local function print_names(verb, text)
     local is_one = verb.names == "one" or page.id
     local names = {}
     for i, record in ipairs(is_one and { page } or records_of(page)) do
-      names[i] = output.clean(name_of(record, page))
+      names[i] = output.clean(formats.name_of(record, page))
     end
     if names[1] then
       print(table.concat(names, "\n"))

@@ -294,6 +294,27 @@ local function print_jobs(as_call)
   end
 end
 
+---Prints one line for each command of a group.
+---@param name string
+---@return boolean has_commands
+local function print_group(name)
+  local group = {}
+  local width = 0
+  for _, verb in ipairs(verbs.all()) do
+    if verb.name:sub(1, #name + 1) == name .. " " then
+      table.insert(group, verb)
+      width = math.max(width, #with_args(verb))
+    end
+  end
+  for _, verb in ipairs(group) do
+    print_beside(("veena %s%s  "):format(with_args(verb), (" "):rep(width - #with_args(verb))), verb.about)
+  end
+  if group[1] then
+    print(("\nEach has its own help, with options and an example, as in `veena help %s`."):format(group[1].name))
+  end
+  return group[1] ~= nil
+end
+
 -- Prints help for the words of a command, or for all. False: no such command.
 function help.print(words, as_call)
   if #words == 0 then
@@ -317,20 +338,12 @@ function help.print(words, as_call)
     end
     return true
   end
-  local any = false -- a group's name, `topics`, stands for all of it, though it is an alias too
-  for _, verb in ipairs(verbs.all()) do
-    if verb.name:sub(1, #name + 1) == name .. " " then
-      if any then
-        print()
-      end
-      print_verb(verb)
-      any = true
-    end
-  end
-  if not any then
+  -- A group's name, `topics`, stands for all of it, though it is an alias too.
+  local is_group = print_group(name)
+  if not is_group then
     terminal.complain("veena: " .. help.unknown(words))
   end
-  return any
+  return is_group
 end
 
 -- How many letters must be put in, taken out or changed to make one word of the other.

@@ -94,10 +94,41 @@ function options.integer(name, text)
     "a whole number" .. (unit and ", or " .. unit or "")
 end
 
+local DAY_S = 86400
+
+---@param text string
+---@return integer? days
+---@return string expected
+local function count_days(text)
+  local seconds = not tonumber(text) and term.quantity("s", text)
+  if seconds and seconds % DAY_S == 0 then
+    return seconds // DAY_S, ""
+  end
+  return options.integer("days", text), "a whole number of days, such as 90 or 90d"
+end
+
+---Finds the option that `--retention` stands for, which is `--retention-ms`.
+---@param list table[]?
+---@param word string
+---@return table? option
+---@return string? attached_value
+local function find_without_unit(list, word)
+  local name, rest = word:match("^(%-%-[%w-]+)(.*)$")
+  for _, unit in ipairs(name and { "-ms", "-s" } or {}) do
+    local option, value = options.find(list, name .. unit .. rest)
+    if option then
+      return option, value
+    end
+  end
+  return nil
+end
+
 -- The value that `text` means for an option, or nil and what was expected.
 local function convert(option, text)
-  if option.kind == "integer" then
-    return options.integer(option.name, text)
+  if option.unit == "days" then
+    return count_days(text)
+  elseif option.kind == "integer" then
+    return options.integer(option.unit or option.name, text)
   elseif option.kind == "duration" then -- in milliseconds; a plain number means seconds
     return (term.quantity("ms", tonumber(text) and text .. "s" or text)), "a duration such as 30s or 7d"
   elseif option.kind == "boolean" then
@@ -112,6 +143,10 @@ end
 -- Stores the option at args[i] in `values`. Returns the index of the next word, or nil and the problem.
 local function read_option(args, i, list, values)
   local option, text = options.find(list, args[i])
+  local needs_unit = not option
+  if needs_unit then
+    option, text = find_without_unit(list, args[i])
+  end
   if not option then
     return nil, unknown_option(args[i], advise(args[i], list))
   end
@@ -128,6 +163,8 @@ local function read_option(args, i, list, values)
   local value, expected = convert(option, text)
   if value == nil then
     return nil, ("invalid value for --%s: %q; expected %s"):format(name, text, expected)
+  elseif needs_unit and value ~= 0 and tonumber(text) then
+    return nil, ("%q needs a unit, such as %ss; a plain number needs the option --%s"):format(text, text, name)
   elseif option.is_single and values[name] and values[name] ~= value then
     -- A user who repeats such an option means both values, so a check of the last one alone would mislead.
     return nil, ("--%s takes one value, but got %q and %q"):format(name, values[name], value)

@@ -12,6 +12,7 @@ local pager = require "veena.repl.pager"
 local sessions = require "veena.repl.session"
 local term = require "veena.term"
 local terminal = require "veena.terminal"
+local unset_names = require "veena.repl.unset_names"
 local values = require "veena.repl.values"
 local version = require "veena.version"
 
@@ -60,9 +61,10 @@ end
 
 local function open_session(global)
   local session = sessions.new(global)
-  local env = setmetatable({ CLIENT = session.client }, { __index = _G })
+  local env = { CLIENT = session.client }
   functions.add(session, env)
   session.note_builtins(env)
+  unset_names.watch(env, session)
   values.use_options(global)
   return session
 end
@@ -70,6 +72,20 @@ end
 local function has_password(text)
   return text:find("%-%-user[%s=]+%S*:") or text:find("%w:[^%s/]+@") or text:find("%-%-password[%s=]")
     or text:find("%-%-token[%s=]")
+end
+
+-- Runs a statement. A name that was never set may be a mistyped function, which gets the hint for those.
+local function run_typed(chunk, text)
+  local results = table.pack(pcall(terminal.guard, chunk))
+  if results[1] then
+    return table.unpack(results, 2, results.n)
+  end
+  local e = results[2]
+  local name = type(e) == "table" and rawget(e, "unset_name")
+  if name and text:find("%f[%w_]" .. name:gsub("%p", "%%%0") .. "%s*[({\"']") then
+    e.message = ("no function %s; help() lists them"):format(name)
+  end
+  error(e, 0)
 end
 
 -- Runs the statements of one input until one fails. Returns whether the session is over.
@@ -82,7 +98,7 @@ local function run_statements(session, statements)
     end
     local code, is_over
     if chunk then
-      code, is_over = run(terminal.guard, chunk)
+      code, is_over = run(run_typed, chunk, text)
     else
       code = handle_failure(problem)
     end
@@ -97,6 +113,7 @@ local function run_statements(session, statements)
 end
 
 local function from_terminal(session)
+  session.is_at_prompt = true
   session.client:password() -- now, and not in the middle of a line that is being completed
   local home = os.getenv("HOME")
   edit.open(home and home .. "/" .. HISTORY or nil)

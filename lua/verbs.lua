@@ -2,7 +2,10 @@
 --
 --   name, args ("[X]" is optional), about, example, run(client, call)
 --   options      { name, short, kind = text|integer|duration|boolean|flag|list, help }. An integer whose name has a
---                unit, such as retention-ms, also accepts 7d or 4GiB. An option with is_single refuses a second value.
+--                unit, such as retention-ms, also accepts 7d or 4GiB; `unit` gives one to any other. An option with
+--                is_single refuses a second value, and one with is_member also takes a worker's name.
+--   members_from the first argument that is a member's id, or a worker's name
+--   rows         the field of the result that the REPL iterates, if the result has several lists
 --   names        "one" or "many": the result supports -o name. The default for `get` and `list`.
 --   json_lines   --json prints one document per line, which -o json joins into an array
 --   streams      the output has no end, so -o json cannot collect it

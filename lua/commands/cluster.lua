@@ -7,7 +7,7 @@ local http = require "veena.http"
 local json = require "veena.json"
 local learning = require "veena.commands.learning"
 local legacy = require "veena.commands.log_legacy"
-local options = require "veena.options"
+local log_pages = require "veena.commands.log_pages"
 local output = require "veena.output"
 local term = require "veena.term"
 
@@ -162,56 +162,10 @@ local function new_filter(call)
   end
 end
 
--- Older servers cannot leave out the bookkeeping.
----@param query table
----@return table
-local function read_page(c, query)
-  local ok, page = pcall(c.call, c, "GET", client.path("/v1/log", query))
-  if not ok and query.bookkeeping == false and type(page) == "table" and page.answer and page.answer.status == 400 then
-    query.bookkeeping = nil
-    return read_page(c, query)
-  end
-  return ok and page or error(page, 0)
-end
-
--- From `since` (nil: the oldest kept) until `limit` entries were found; without `since` all, and the newest of them.
-local function read_log(c, query, limit, passes)
-  local entries = {}
-  local newest = not query.since
-  query.limit = 1000
-  repeat
-    local page = read_page(c, query)
-    for _, entry in ipairs(page.entries) do
-      if passes(entry) then
-        entries[#entries + 1] = entry
-      end
-    end
-    query.since = page.next_since
-  until not query.since or (not newest and #entries >= limit)
-  local first = newest and math.max(#entries - limit, 0) + 1 or 1
-  return table.move(entries, first, math.min(first + limit - 1, #entries), 1, {})
-end
-
--- The index that --since means: a number is one, and a duration is the age of the oldest entry to show.
-local function index_since(c, text)
-  local index, age_ms = options.integer("since", text), options.integer("ms", text)
-  if index then
-    return index
-  elseif not age_ms then
-    client.fail(2, ("log: invalid --since %q; expected an index, or a duration such as 1h"):format(text))
-  end
-  local start_ms, last = term.now() * 1000 - age_ms, 0
-  local first = read_log(c, {}, NO_LIMIT, function(entry)
-    last = entry.index
-    return (entry.time_ms or 0) >= start_ms
-  end)[1]
-  return first and first.index - 1 or last
-end
-
 local function follow_log(c, call, query, limit, passes)
   local last, widths = query.since, nil
   repeat
-    local entries = read_log(c, { topic = query.topic, since = last }, last and NO_LIMIT or limit,
+    local entries = log_pages.read(c, { topic = query.topic, since = last }, last and NO_LIMIT or limit,
       function(entry)
         last = entry.index
         return passes(entry)
@@ -231,7 +185,7 @@ end
 local function run_log(c, call, topic)
   local is_period = call.options.since and not tonumber(call.options.since)
   local limit = call.options.limit or is_period and NO_LIMIT or LOG_SHOWN
-  local since = call.options.since and index_since(c, tostring(call.options.since))
+  local since = log_pages.index_since(c, "log", call.options.since)
   if limit < 1 or (since and since < 0) then
     client.fail(2, "log: --limit must be at least 1, and --since at least 0")
   end
@@ -247,7 +201,7 @@ local function run_log(c, call, topic)
   if not call.options.all and not call.global.json then
     query.bookkeeping = false -- After a day, nearly all entries are heartbeats.
   end
-  local entries = json.array(read_log(c, query, limit, passes))
+  local entries = json.array(log_pages.read(c, query, limit, passes))
   output.pages(call, entries, call.global.json and { json.encode{ entries = entries }, "\n" }, show_log)
 end
 

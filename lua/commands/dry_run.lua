@@ -33,11 +33,11 @@ function change.show_settings(body)
   end
 end
 
----Asks at a terminal, and needs --yes elsewhere.
+---Asks at a terminal, and needs --yes elsewhere. A dry run needs neither.
 ---@param call table
 ---@param question string
 function change.confirm(call, question)
-  if call.global.yes then
+  if call.global.yes or call.options["dry-run"] then
     return
   end
   if not (term.is_terminal("stdin") and term.is_terminal("stderr")) then

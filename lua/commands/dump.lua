@@ -102,6 +102,10 @@ local function review_policies(c, call, steps, question)
   for _, step in ipairs(steps) do
     if step.policy then
       change.restored[step.policy] = step.restores
+      if step.lost_params[1] then
+        io.stderr:write("veena: warning: the file lacks these parameters of the ", step.policy, " policy, so the load ",
+          "resets them: ", output.clean(table.concat(step.lost_params, " ")), "\n")
+      end
     elseif step.path == "/v1/settings" then
       for name, value in pairs(step.body) do
         change.settings[name] = value

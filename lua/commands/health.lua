@@ -267,7 +267,7 @@ return {
   name = "health",
   options = {
     { name = "wait", kind = "flag", help = "Repeat until the check passes, for 5m or --timeout" },
-    { name = "without", kind = "text", is_single = true,
+    { name = "without", kind = "text", is_single = true, is_member = true,
       help = "Check instead whether this server or broker can be stopped now" },
     { name = "ignore", kind = "list", help = "Reason codes that do not fail the check" },
     { name = "scope", kind = "list", help = "Fail only for reasons in these scopes: " .. table.concat(SCOPES, ", ") },

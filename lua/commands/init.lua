@@ -273,7 +273,7 @@ return {
   args = { "DIR", "[HOST...]" },
   options = {
     { name = "renew", kind = "flag", help = "Issue new certificates for the nodes that DIR already has" },
-    { name = "days", kind = "integer", help = "Lifetime of the node certificates; default 365" },
+    { name = "days", kind = "integer", unit = "days", help = "Lifetime of the node certificates; default 365" },
     { name = "san", kind = "list", help = "Another name or address for every certificate; repeatable" },
     { name = "config-dir", kind = "text", help = "Where the servers will keep their files; default /etc/veena" },
     { name = "in-place", kind = "flag", help = "Run the nodes from DIR and keep their data there" },

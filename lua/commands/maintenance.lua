@@ -256,6 +256,7 @@ end
 return {
   name = "members maintenance",
   args = { "[ACTION]", "[ID...]" },
+  members_from = 2,
   options = {
     { name = "rack", kind = "text", is_single = true, help = "Select the members of this site" },
     { name = "tag", kind = "list", help = "Select members by tags, K=V,K=V; all must match" },

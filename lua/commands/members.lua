@@ -234,6 +234,7 @@ return function(verb, kit)
     name = "members get",
     show = show_one,
     args = { "ID" },
+    members_from = 1,
     about = "Show a member",
     example = "veena members get n1",
     run = function(c, call)
@@ -248,6 +249,7 @@ return function(verb, kit)
   verb{
     name = "members label",
     args = { "ID", "K=V[,K=V...]" },
+    members_from = 1,
     about = "Set labels; K without a value removes one",
     example = "veena members label b7 rack=r1,old",
     run = function(c, call)
@@ -258,6 +260,7 @@ return function(verb, kit)
   verb{
     name = "members cordon",
     args = { "ID" },
+    members_from = 1,
     about = "Stop giving a member partitions and leaderships",
     example = "veena members cordon b7",
     run = function(c, call)
@@ -268,6 +271,7 @@ return function(verb, kit)
   verb{
     name = "members uncordon",
     args = { "ID" },
+    members_from = 1,
     about = "Allow new partitions on a member again",
     example = "veena members uncordon b7",
     run = function(c, call)
@@ -279,6 +283,7 @@ return function(verb, kit)
     verb{
       name = name,
       args = { "ID" },
+      members_from = 1,
       options = {
         { name = "allow-fewer-replicas", kind = "flag", help = "Drop the replicas that no other member can take" },
         { name = "cancel", kind = "flag", help = "Cancel the decommission; completed moves are not undone" },
@@ -320,6 +325,7 @@ return function(verb, kit)
   verb{
     name = "members lost",
     args = { "ID" },
+    members_from = 1,
     options = {
       { name = "accept-data-loss", kind = "flag", help = "Give up records that no other replica has" },
       { name = "reason", kind = "text", help = "Reason to record in the log" }, DRY_RUN,
@@ -352,6 +358,7 @@ return function(verb, kit)
   verb{
     name = "members admit",
     args = { "ID" },
+    members_from = 1,
     options = {
       { name = "accept-data-loss", kind = "flag", help = "Give up records that no other replica has" },
       DRY_RUN,
@@ -373,6 +380,7 @@ return function(verb, kit)
     verb{
       name = name,
       args = { "ID" },
+      members_from = 1,
       options = { DRY_RUN },
       about = name == "forget" and "Alias for members forget" or "Remove a server that never registered",
       example = ("veena %s n4"):format(name),

@@ -169,6 +169,7 @@ return function(verb, kit)
   verb{
     name = "moves list",
     alias = "moves",
+    rows = "moves",
     about = "List moves in flight",
     example = "veena moves",
     run = function(c, call)
@@ -180,9 +181,11 @@ return function(verb, kit)
   verb{
     name = "moves set",
     args = { "TOPIC/P", "ID" },
+    members_from = 2,
     options = {
-      { name = "from", kind = "text", help = "The member that gives up its replica; default: the leader" },
-      { name = "instead-of", kind = "text", help = "Redirect a move that currently has this target" },
+      { name = "from", kind = "text", is_member = true,
+        help = "The member that gives up its replica; default: the leader" },
+      { name = "instead-of", kind = "text", is_member = true, help = "Redirect a move that currently has this target" },
       { name = "pin", kind = "flag", help = "Pin the partition so that the rebalance skips it" },
       { name = "unpin", kind = "flag", help = "Remove the pin" }, changes.DRY_RUN,
     },

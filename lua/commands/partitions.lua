@@ -3,6 +3,7 @@
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local conditions = require "veena.conditions"
 local desired = require "veena.commands.desired_state"
 local http = require "veena.http"
 local json = require "veena.json"
@@ -12,6 +13,10 @@ local terminal = require "veena.terminal"
 local topic_path = client.topic_path
 
 local ASSIGNMENT_FILTERS = { "leader", "owner", "target", "replica", "member", "state", "health", "prefix" }
+local IS_MEMBER_FILTER = { leader = true, owner = true, target = true, replica = true, member = true }
+-- The words of the column STATE that the API's field `state` does not have.
+local IS_CONDITION = { online = true, starting = true, degraded = true, under_replicated = true,
+  below_min_in_sync = true, records_lost = true, offline = true }
 
 local FILTER_HELP = {
   health = "Only partitions that are offline, under_replicated or below_min_in_sync",
@@ -19,13 +24,13 @@ local FILTER_HELP = {
   target = "Filter by move target", replica = "Filter by replica member",
   member = "Filter by member in any role: leader, target or replica",
   prefix = "Filter by topic name prefix",
-  state = "Filter by state: placed, unplaced, moving, owner_dead or leaderless",
+  state = "Filter by the column STATE, such as offline, or by placed, owner_dead or leaderless",
 }
 
 local function filter_options()
   local out = {}
   for i, name in ipairs(ASSIGNMENT_FILTERS) do
-    out[i] = { name = name, kind = "text", help = FILTER_HELP[name] }
+    out[i] = { name = name, kind = "text", is_member = IS_MEMBER_FILTER[name], help = FILTER_HELP[name] }
   end
   return out
 end
@@ -151,12 +156,33 @@ local function target_of(a)
   return a.target_id
 end
 
+---Returns a function that passes a page on with only the partitions in that condition.
+---@param state string
+---@param take fun(page: table, body: string)
+---@return fun(page: table, body: string)
+local function keep_condition(state, take)
+  return function(page)
+    local kept = json.array{}
+    for _, a in ipairs(page.assignments) do
+      if conditions.of_partition(a).state == state then
+        table.insert(kept, a)
+      end
+    end
+    page.assignments = kept
+    take(page, json.encode(page) .. "\n")
+  end
+end
+
 -- The API shows a replicated partition as placed while it moves, because brokers stop writing to a moving one.
 local function each_assignment_page(c, query, take)
   if query.leader and query.owner and query.leader ~= query.owner then
     client.fail(EXIT.USAGE, "assignments: --leader and --owner are the same filter; use one of them")
   end
   query.owner, query.leader = query.leader or query.owner, nil
+  if IS_CONDITION[query.state] then
+    take = keep_condition(query.state, take)
+    query.state = nil
+  end
   local moving, target = query.state == "moving", query.target
   c:each_page("/v1/assignments", query, take)
   if (moving or target and not query.state) and not query.replica then

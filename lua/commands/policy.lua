@@ -239,8 +239,8 @@ return function(verb)
       { name = "kind", kind = "text", help = "Filter by policy kind" },
       { name = "topic", kind = "text", help = "Filter by topic" },
       { name = "partition", kind = "integer", help = "Filter by partition; requires --topic" },
-      { name = "member", kind = "text", help = "Filter by member" },
-      { name = "since", kind = "integer", help = "Show decisions after this log index" },
+      { name = "member", kind = "text", is_member = true, help = "Filter by member" },
+      { name = "since", kind = "text", help = "Show decisions after this log index, or since this long ago (1h)" },
       { name = "limit", kind = "integer", help = "Maximum number of decisions; default 100" },
     },
     about = "List policy decisions and their outcomes",
@@ -251,8 +251,9 @@ return function(verb)
         return
       end
       local o = call.options
+      local since = require("veena.commands.log_pages").index_since(c, "decisions", o.since)
       get(c, call, client.path("/v1/decisions", { kind = o.kind, topic = o.topic, partition = o.partition,
-        member = o.member, since = o.since, limit = o.limit }), show_decisions)
+        member = o.member, since = since, limit = o.limit }), show_decisions)
     end,
   }
 
@@ -270,7 +271,7 @@ return function(verb)
     name = "control pause",
     args = { KIND, "REASON" },
     options = {
-      { name = "for-s", kind = "integer", help = "Resume automatically after this many seconds" },
+      { name = "for-s", kind = "integer", help = "Resume automatically after this long, such as 30m" },
       { name = "abort-moves", kind = "flag", help = "Also abort the moves in flight (rebalance)" },
     },
     about = "Pause a policy on all servers",

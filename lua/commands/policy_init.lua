@@ -252,7 +252,7 @@ local function init(_, call)
   end
   print(table.concat(paths, "\n"))
   if with_examples then
-    print(("run the specs with `veena policy test %s`"):format(dir))
+    print(("run the specs with `veena policy test %s`"):format(files.shell_word(dir)))
   end
 end
 

@@ -143,7 +143,7 @@ local function run_diff(c, call)
     local engine = new and (new.engine or texts.choose_engine(new))
     if not new and not call.options.against then
       warn("the folder lacks the active %s policy, which only a push with --commit withdraws; " ..
-        "`veena policy pull %s %s` adds it", kind, call.args[1], kind)
+        "`veena policy pull %s %s` adds it", kind, files.shell_word(call.args[1]), kind)
     elseif engine and old.engine and engine ~= old.engine then
       warn("the %s policy would move from the engine '%s' to '%s'", kind, old.engine, engine)
     end
@@ -183,7 +183,7 @@ local function merge_modules(active, dir)
       if is_used and users[name] and not texts.is_same_source(lib[name], source) then
         client.fail(EXIT.FAILED, ("pull: %s and %s use different versions of lib.%s, and a folder has only one; " ..
           "nothing was written. To give both the module of %s, run `veena policy pull %s %s` and push that folder")
-          :format(users[name], kind, name, users[name], dir, users[name]))
+          :format(users[name], kind, name, users[name], files.shell_word(dir), users[name]))
       elseif not lib[name] or is_used and not users[name] then
         lib[name], users[name] = source, is_used and kind or nil
       end

@@ -180,7 +180,7 @@ trial.command = {
     { name = "partitions", kind = "integer", help = "Assume this partition count" },
     { name = "replicas", kind = "integer", help = "Assume this replica count" },
     { name = "labels", kind = "list", help = "Assume these topic labels, as K=V,K=V" },
-    { name = "member", kind = "text", help = "Member to evaluate (liveness, drain)" },
+    { name = "member", kind = "text", is_member = true, help = "Member to evaluate (liveness, drain)" },
     { name = "assignment", kind = "text", help = "TOPIC/P to evaluate (failover)" },
     { name = "dead", kind = "text", is_single = true, help = "Assume that this member is dead" },
     { name = "draining", kind = "text", is_single = true, help = "Assume that this member is draining" },

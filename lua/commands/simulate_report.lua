@@ -50,6 +50,7 @@ local function show_chart(report, field, format, all)
   print(hidden > 0 and ("and %d more members; --all shows them\n"):format(hidden) or "")
 end
 
+-- `all` is the option --all, or false for a command that lacks it.
 local function show_list(titles, items, all, row_of)
   local rows = {}
   for i = 1, all and #items or math.min(#items, ITEMS_SHOWN) do
@@ -57,7 +58,8 @@ local function show_list(titles, items, all, row_of)
   end
   if #rows > 0 then
     output.table(titles, rows)
-    print(#items > #rows and ("and %d more; --all shows them\n"):format(#items - #rows) or "")
+    local advice = all == nil and "; --all shows them" or ""
+    print(#items > #rows and ("and %d more%s\n"):format(#items - #rows, advice) or "")
   end
 end
 

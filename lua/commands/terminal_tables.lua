@@ -232,14 +232,14 @@ end
 local function member_row(m)
   local is_worker = m.kind == "worker"
   return {
-    ID = m.id, KIND = m.kind, STATE = member_state(m), ADDRESS = m.addr,
+    ID = m.id, KIND = m.kind, SITE = m.site, STATE = member_state(m), ADDRESS = m.addr,
     LEADERS = not is_worker and m.owned_partitions or nil, REPLICAS = not is_worker and m.replicas or nil,
     SHARDS = is_worker and m.owned_partitions or nil, RAFT = m.leader and "leader" or m.voter and "voter" or nil,
     HEARTBEAT = m.heartbeat_age_seconds and output.age_s(m.heartbeat_age_seconds) .. " ago",
   }
 end
 
-local MEMBER_TITLES = { "ID", "KIND", "STATE", "LEADERS", "REPLICAS", "SHARDS", "RAFT", "HEARTBEAT", "ADDRESS" }
+local MEMBER_TITLES = { "ID", "KIND", "SITE", "STATE", "LEADERS", "REPLICAS", "SHARDS", "RAFT", "HEARTBEAT", "ADDRESS" }
 
 ---@param members table[]
 function tables.members(members)
@@ -247,7 +247,8 @@ function tables.members(members)
   for i, m in ipairs(members) do
     rows[i] = member_row(m)
   end
-  print_rows(MEMBER_TITLES, rows, { optional = { SHARDS = true }, spare = { HEARTBEAT = true, ADDRESS = true } })
+  print_rows(MEMBER_TITLES, rows,
+    { optional = { SITE = true, SHARDS = true }, spare = { HEARTBEAT = true, ADDRESS = true } })
 end
 
 ---@param m table

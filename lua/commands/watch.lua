@@ -137,10 +137,10 @@ watch.command = {
   args = { "[DOMAIN...]" },
   options = {
     { name = "initial", kind = "flag", help = "Print the current state first" },
-    { name = "since", kind = "integer", help = "Start after this index" },
+    { name = "since", kind = "text", help = "Start after this index, or this long ago (1m)" },
     { name = "topic", kind = "text", help = "Watch only this topic and its partitions" },
     { name = "prefix", kind = "text", help = "Filter by key prefix" },
-    { name = "member", kind = "text", help = "Filter assignments by member" },
+    { name = "member", kind = "text", is_member = true, help = "Filter assignments by member" },
   },
   streams = true,
   about = "Stream changes until Ctrl-C",
@@ -149,7 +149,9 @@ watch.command = {
     if not call.options.initial and not call.global.json and term.is_terminal("stdout") then
       io.stderr:write("waiting for changes; press Ctrl-C to stop\n") -- silence looks like a fault
     end
-    watch.follow(c, query_of(call), function(event, line)
+    local query = query_of(call)
+    query.since = require("veena.commands.log_pages").index_since(c, "watch", call.options.since)
+    watch.follow(c, query, function(event, line)
       if not is_of(call.options.topic, event) then
         return
       elseif call.global.json then

@@ -294,6 +294,13 @@ function PLANNERS.policy(p, want, have)
   else
     return nil
   end
+  step.lost_params = {}
+  for name, value in pairs(have.params or {}) do
+    if (want.params or {})[name] == nil then
+      table.insert(step.lost_params, ("%s=%s"):format(name, format.encode(value)))
+    end
+  end
+  table.sort(step.lost_params)
   step.restores = step.method == "DELETE" and 0
     or { source = body.source, name = want.name .. ".lua", lib = body.lib, params = want.params }
   add(p, want.name == "admission" and "access" or "policies", want, step)

@@ -3,6 +3,7 @@
 -- The note of each such push names the commit. So the history shows what the repository last gave each policy, and
 -- whatever differs from that was changed in another way: by an edit, a push by hand, a rollback or an undo.
 
+local files = require "veena.files"
 local folder = require "veena.policy.folder"
 local stored = require "veena.policy.stored"
 local texts = require "veena.policy.texts"
@@ -72,14 +73,15 @@ end
 ---@param committed veena.PolicyText?
 ---@param active veena.PolicyText
 local function describe_overwrite(c, kind, versions, committed, active, dir)
+  local word = files.shell_word(dir)
   local reason = "which differs from what the repository last pushed"
   local advice = ("to keep the change, run `veena policy pull %s %s` and commit the result, or, if the folder has " ..
-    "changes of its own, combine both and accept this warning"):format(dir, kind)
+    "changes of its own, combine both and accept this warning"):format(word, kind)
   if not committed then
     reason = #versions < stored.VERSIONS_KEPT and "which was not pushed from a commit"
       or "whose history no longer reaches back to a commit"
     advice = ("if `veena policy diff %s` shows only changes that you intend, accept this warning, and " ..
-      "otherwise run `veena policy pull %s %s`"):format(dir, dir, kind)
+      "otherwise run `veena policy pull %s %s`"):format(word, word, kind)
   elseif not active.source then
     advice = ("that version withdrew the policy, and to keep it so, delete %s"):format(folder.join(dir, kind .. ".lua"))
   end
@@ -97,7 +99,8 @@ function commits.add_withdrawals(c, read)
     read.texts[p.kind] = { source = texts.reference(p.kind), name = p.kind .. ".lua", lib = read.lib }
     local version = find_origin(c, p.kind, stored.history(c, p.kind))
     table.insert(warnings, ("the push withdraws version %d of the %s policy, because the folder lacks it; " ..
-      "to keep it, run `veena policy pull %s %s` and commit the result"):format(version, p.kind, read.dir, p.kind))
+      "to keep it, run `veena policy pull %s %s` and commit the result")
+      :format(version, p.kind, files.shell_word(read.dir), p.kind))
   end
   return warnings
 end

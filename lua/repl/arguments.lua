@@ -4,6 +4,7 @@ local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local json = require "veena.json"
 local options = require "veena.options"
+local rows = require "veena.repl.rows"
 
 local arguments = {}
 
@@ -28,6 +29,48 @@ local function items_of(list)
   return items
 end
 
+---A record stands for its name, and `12 / 2` for 6.
+---@param value any
+---@return string
+local function to_word(value)
+  return rows.name_of(value) or tostring(math.type(value) == "float" and math.tointeger(value) or value)
+end
+
+---A command that takes NAME=VALUE words takes them as a table too. A misspelled option must not become a label.
+---@param verb table
+---@param name string
+---@return boolean
+local function is_pair(verb, name)
+  local last = verb.args and verb.args[#verb.args] or ""
+  local option = "--" .. name:gsub("_", "-")
+  local is_option = options.find(verb.options, option) or options.find(options.GLOBAL, option)
+  return last:find("=", 1, true) ~= nil and not is_option and not name:lower():find("^dry[-_]?run$")
+end
+
+---Returns the words for a table of pairs. Labels are one JSON object, since their values may contain commas.
+---@param verb table
+---@param fields table<string, any>
+---@return string[]
+local function write_pairs(verb, fields)
+  local is_one_word = not verb.args[#verb.args]:find("VALUE...", 1, true)
+  local words = {}
+  for name, value in pairs(fields) do
+    if value == json.null then
+      table.insert(words, name .. "=")
+    elseif type(value) == "table" and not rows.name_of(value) then
+      table.insert(words, name .. "=" .. json.encode(value))
+    else
+      fields[name] = to_word(value)
+      table.insert(words, name .. "=" .. fields[name])
+    end
+  end
+  table.sort(words)
+  if is_one_word then
+    return { json.encode(fields) }
+  end
+  return words
+end
+
 -- Appends the words for `name = value`. The items of a repeatable option are given one by one, other tables as JSON.
 local function add_option(words, verb, name, value)
   name = name:gsub("_", "-")
@@ -42,7 +85,7 @@ local function add_option(words, verb, name, value)
     return
   end
   local values = { value }
-  if kind == "list" and type(value) == "table" then
+  if kind == "list" and type(value) == "table" and not rows.name_of(value) then
     local fields = {}
     for key, field in pairs(value) do
       if type(key) == "string" then
@@ -55,7 +98,8 @@ local function add_option(words, verb, name, value)
     end
   end
   for _, each in ipairs(values) do
-    table.insert(words, ("--%s=%s"):format(name, type(each) == "table" and json.encode(each) or tostring(each)))
+    local is_json = type(each) == "table" and not rows.name_of(each)
+    table.insert(words, ("--%s=%s"):format(name, is_json and json.encode(each) or to_word(each)))
   end
 end
 
@@ -66,20 +110,23 @@ end
 ---@return table call as options.read_verb returns it
 function arguments.read(verb, global, ...)
   local given, named, words, gap = table.pack(...), {}, {}, nil
+  local fields = {}
   local function add_word(value)
     local placeholder = gap and verb.args and verb.args[gap]
     if placeholder and not placeholder:find("...", 1, true) and not tostring(value):find("^%-%-") then
       arguments.refuse(verb, ("%s is nil, but another argument follows it"):format(placeholder:match("[^[%]]+")))
     end
-    table.insert(words, tostring(value))
+    table.insert(words, to_word(value))
   end
   for i = 1, given.n do
     local value = given[i]
     if value == nil then
       gap = gap or #words + 1
-    elseif type(value) == "table" then
+    elseif type(value) == "table" and not rows.name_of(value) then
       for name, option in pairs(value) do
-        if type(name) ~= "number" then
+        if type(name) == "string" and is_pair(verb, name) then
+          fields[name] = option
+        elseif type(name) ~= "number" then
           add_option(named, verb, tostring(name), option)
         end
       end
@@ -89,6 +136,9 @@ function arguments.read(verb, global, ...)
     else
       add_word(value)
     end
+  end
+  for _, word in ipairs(next(fields) and write_pairs(verb, fields) or {}) do
+    add_word(word)
   end
   -- The options go first, so that an argument such as "--" cannot turn them into arguments.
   local call, problem = options.read_verb(verb, table.move(words, 1, #words, #named + 1, named), true)

@@ -7,6 +7,7 @@ local command = require "veena.command"
 local help = require "veena.help"
 local output = require "veena.output"
 local records = require "veena.repl.records"
+local rows = require "veena.repl.rows"
 local term = require "veena.term"
 local terminal = require "veena.terminal"
 local values = require "veena.repl.values"
@@ -77,6 +78,7 @@ local function verb_function(session, verb)
       end
       if call.value then
         records.mark_assignments(call.value)
+        rows.mark(verb, call.value, call.tell ~= nil)
         values.set_printer(call.value, call.tell)
         return call.value
       end

@@ -6,12 +6,15 @@ local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local command = require "veena.command"
 local desired = require "veena.commands.desired_state"
+local formats = require "veena.formats"
 local http = require "veena.http"
 local json = require "veena.json"
 local options = require "veena.options"
 local output = require "veena.output"
+local rows = require "veena.repl.rows"
 local selector = require "veena.selector"
 local verbs = require "veena.verbs"
+local worker_names = require "veena.commands.worker_names"
 
 local SHOWN_MAX = 1000
 
@@ -97,6 +100,7 @@ end
 local function new_record(record, plural, display, functions)
   local methods = {}
   local self = setmetatable({ record = record, plural = plural, methods = methods, display = display }, Record)
+  rows.set_name(self, formats.name_of(record, record))
   functions = functions or {}
   function functions.call(name, ...)
     if not functions[name] then
@@ -281,10 +285,14 @@ end
 function records.add(session, env)
   function env.topic(name, ...)
     arguments.limit("topic", 1, name, ...)
-    return new_topic(session.client, (session.client:call("GET", client.topic_path(name))))
+    return new_topic(session.client, (session.client:call("GET", client.topic_path(rows.name_of(name) or name))))
   end
   function env.member(id, ...)
     arguments.limit("member", 1, id, ...)
+    id = rows.name_of(id) or id
+    if type(id) == "string" then
+      id = worker_names.resolve(session.client, id)
+    end
     return new_member((session.client:call("GET", "/v1/cluster/members/" .. http.escape(id))))
   end
   function env.topics.run(...)

@@ -80,7 +80,7 @@ function sessions.new(global)
   ---@param name string
   ---@return boolean
   function session.is_defined(name)
-    return session.locals.getters[name] ~= nil or session.env[name] ~= nil
+    return session.locals.getters[name] ~= nil or rawget(session.env, name) ~= nil or _G[name] ~= nil
   end
 
   ---@param name string

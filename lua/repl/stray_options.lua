@@ -27,6 +27,7 @@ local OUTSIDE = "the options are outside the call; put all arguments inside one 
 ---@field may_write boolean
 ---@field first integer the index of its first token
 ---@field last integer
+---@field outer integer the position in the list of the last earlier call that reaches into this one, or 0
 
 local text_at = tokens.text_at
 
@@ -50,7 +51,11 @@ local function find_calls(list, is_own)
       local verb = not is_own(list[first].text) and verbs.find((name:gsub("_", "-")))
         or is_field and verbs.find(METHODS[token.text] or "") or nil
       local may_write = verb and option_text.writes(verb) or not verb and not is_harmless(token.text)
-      table.insert(calls, { verb = verb, may_write = may_write, first = first, last = last })
+      local outer = #calls
+      while outer > 0 and calls[outer].last < first do
+        outer = calls[outer].outer
+      end
+      table.insert(calls, { verb = verb, may_write = may_write, first = first, last = last, outer = outer })
     end
   end
   return calls
@@ -96,6 +101,38 @@ local function is_option_of(text, comment, call)
     and option_text.is_option(comment.text, call.verb)
 end
 
+-- Lists the calls that overlap the tokens `from` to `to`, in their order. Comparing each comment with every call would
+-- take seconds in a long script.
+---@param calls repl.Call[]
+---@param from integer
+---@param to integer
+---@return repl.Call[]
+local function calls_between(calls, from, to)
+  local low = 0
+  local high = #calls
+  while low < high do
+    local middle = (low + high + 1) // 2
+    if calls[middle].first <= to then
+      low = middle
+    else
+      high = middle - 1
+    end
+  end
+  local found = {}
+  while low > 0 do
+    local call = calls[low]
+    if call.last >= from then
+      table.insert(found, 1, call)
+    end
+    if call.first >= from then
+      low = low - 1
+    else
+      low = call.outer
+    end
+  end
+  return found
+end
+
 ---@param text repl.Text
 ---@param comment repl.Comment
 ---@param source string
@@ -113,13 +150,12 @@ local function check_comment(text, comment, source)
   local is_dry_run = option_text.lists_dry_run(comment.text)
     or not comment.starts_line and option_text.is_dry_run(typed)
   local start = statement_start(list, comment.after)
-  for _, call in ipairs(text.calls) do
-    local is_in_statement = call.first <= comment.after and call.last >= start
-    if is_in_statement and is_dry_run then
+  for _, call in ipairs(calls_between(text.calls, start, comment.after)) do
+    if is_dry_run then
       if call.may_write and not passes_dry_run(list, start, math.max(call.last, comment.after)) then
         return ("Lua reads --%s as a comment; pass { dry_run = true } to the function"):format(typed)
       end
-    elseif is_in_statement and not is_in_table and is_option_of(text, comment, call) then
+    elseif not is_in_table and is_option_of(text, comment, call) then
       return ("Lua reads --%s as a comment; pass it in a table, or type the line as a command; a comment needs a space "
         .. "after the dashes"):format(typed)
     end

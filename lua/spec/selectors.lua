@@ -1,6 +1,8 @@
--- Select the members of a scenario, by id or as TAG=VALUE.
+-- Select the members of a scenario, by id, by a worker's name or as TAG=VALUE.
 
 local selectors = {}
+
+local WORKER_SUFFIX = "%-" .. ("%x"):rep(12) .. "$"
 
 ---Returns a member's tag, or else its label of that name. The policies read a member's site in the same way.
 ---@param member table
@@ -22,6 +24,30 @@ function selectors.match(c, selector)
     end
   end
   return ids
+end
+
+---Returns the id that a selector stands for if it is only a worker's name, and otherwise the selector.
+---@param selector string
+---@param clusters table[] all fleets, since an id in any of them wins
+---@return string
+function selectors.resolve_name(selector, clusters)
+  local ids = {}
+  for _, c in ipairs(clusters) do
+    if selectors.match(c, selector)[1] then
+      return selector
+    end
+    for _, m in ipairs(c:members()) do
+      local is_named = m.kind == "worker" and m.id:gsub(WORKER_SUFFIX, "") == selector
+      if is_named and not ids[m.id] then
+        ids[m.id] = true
+        table.insert(ids, m.id)
+      end
+    end
+  end
+  if #ids > 1 then
+    error(("%d workers have the name %s; use one of their ids: %s"):format(#ids, selector, table.concat(ids, ", ")), 0)
+  end
+  return ids[1] or selector
 end
 
 ---Raises the error for a selector that matches no member. A worker's id starts with its name, so that id is a hint.

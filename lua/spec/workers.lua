@@ -165,6 +165,28 @@ local function share_labels(brokers, groups, scenario)
   return table.remove(clusters, 1), clusters
 end
 
+---Replaces the workers' names in a scenario with their ids.
+---@param scenario veena.Scenario
+---@param clusters table[]
+local function resolve_names(scenario, clusters)
+  for _, field in ipairs{ "drain", "fail", "stop", "restart", "crash", "slow", "mute" } do
+    local ids = {}
+    for i, selector in ipairs(scenario[field] or {}) do
+      ids[i] = selectors.resolve_name(selector, clusters)
+    end
+    if ids[1] then
+      scenario[field] = ids
+    end
+  end
+  if type(scenario.labels) == "table" then
+    local by_id = {}
+    for selector, change in pairs(scenario.labels) do
+      by_id[selectors.resolve_name(selector, clusters)] = change
+    end
+    scenario.labels = by_id
+  end
+end
+
 ---Like veena.simulate, but the report also has `workers`: one report for each group, with its `topics`.
 ---@param policies table<string, userdata> by kind
 ---@param brokers table
@@ -172,6 +194,9 @@ end
 ---@param scenario veena.Scenario loses its labels, and the selectors that match only workers
 ---@return table report, table cluster, table? later
 function workers.simulate(policies, brokers, groups, scenario)
+  if groups[1] then
+    resolve_names(scenario, { brokers, table.unpack(groups) })
+  end
   brokers, groups = share_labels(brokers, groups, scenario)
   reject_workers(brokers, groups, scenario)
   local scenarios = {}

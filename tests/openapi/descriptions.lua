@@ -155,6 +155,7 @@ return {
 	},
 	member = {
 		condition = "Its state as the CLI and the dashboard show it",
+		site = "Its tag, or else its label, that the setting site_tag names",
 		owned_partitions = "How many partitions it leads",
 		replicas = "How many replicas it holds, including those that it leads",
 		outbound_moves = "How many partitions are moving away from it",

@@ -106,7 +106,7 @@ return {
 	maintenance_change = "members:string[] +write_warnings",
 	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
 		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] inbound_moves?:uint drain?:drain
-		+worker_readiness condition?:condition]],
+		+worker_readiness condition?:condition site?]],
 	worker_readiness = "ready?:bool unready_reason?",
 	drain = "replicas_total:uint replicas_left:uint bytes_total?:uint bytes_left?:uint",
 	member_list = "members:member[]",

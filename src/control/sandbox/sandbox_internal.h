@@ -43,7 +43,7 @@ struct run {
 	bool uses_metatables;
 	bool was_refunded;
 	bool is_read_only; /* inside sandbox_call_read_only */
-	bool is_trusted; /* the watchdog replaces the instruction hook */
+	bool is_trusted;   /* the watchdog replaces the instruction hook */
 
 	unsigned apis; /* bit N is set once a chunk of API N is loaded */
 	int depth;     /* of nested `require` calls */

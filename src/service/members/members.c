@@ -215,13 +215,36 @@ static int put_condition(struct svc *s, struct store_txn *txn, struct str id, st
 	return rc;
 }
 
+/* What is read once for all members of a response. */
+struct shared_facts {
+	struct fsm_moves moves;
+	struct fsm_fleet fleet;
+};
+
+static int read_shared_facts(struct svc *s, struct store_txn *txn, struct shared_facts *out)
+{
+	const int rc = fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &s->arena, &out->moves);
+
+	return rc ? rc : svc_get_fleet(txn, &s->arena, &out->fleet);
+}
+
+static void put_site(struct svc *s, const struct fsm_member_extra *x, const struct fsm_fleet *fleet,
+                     struct json_writer *w)
+{
+	const struct fsm_member tagged = { .tags = x->tags, .labels = x->labels };
+	const struct str site = svc_member_group(&tagged, str_of(fleet->values[FSM_FLEET_SITE_TAG]), &s->arena);
+
+	if (site.len > 0)
+		json_field_str(w, "site", site);
+}
+
 /* The age and the reported sizes are no part of the tag. A member that is only planned has no condition. */
 static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a, const struct member *m,
-                      const struct fsm_member_extra *x, const struct fsm_moves *moves, bool is_stored,
+                      const struct fsm_member_extra *x, const struct shared_facts *shared, bool is_stored,
                       struct svc_member_tag *tag)
 {
 	const struct node_status *st = svc_node_status(s, NULL);
-	const struct fsm_member_counts counts = count_moves(moves, m->id, x->counts);
+	const struct fsm_member_counts counts = count_moves(&shared->moves, m->id, x->counts);
 	uint64_t now_s = clock_wall_ms() / 1000;
 	size_t from = a->body.len;
 	struct json_writer w = { .out = &a->body };
@@ -255,6 +278,7 @@ static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a
 
 	if (rc == 0 && is_stored)
 		rc = put_condition(s, txn, m->id, &w);
+	put_site(s, x, &shared->fleet, &w);
 	tag->joined = svc_etag_fold(tag->joined, a, from);
 	if (rc == 0 && m->draining)
 		rc = put_drain(s, txn, m->id, fsm_member_replicas(&x->counts), &w);
@@ -269,7 +293,7 @@ int svc_put_member(struct svc *s, struct store_txn *txn, struct str id, struct s
                    struct svc_member_tag *tag)
 {
 	struct fsm_member_extra x;
-	struct fsm_moves moves;
+	struct shared_facts shared;
 	struct str record;
 	struct member m;
 	int rc = fsm_get_member_record(txn, id, &record);
@@ -279,18 +303,18 @@ int svc_put_member(struct svc *s, struct store_txn *txn, struct str id, struct s
 	if (rc == 0)
 		rc = fsm_get_member_extra(txn, id, &x);
 	if (rc == 0)
-		rc = fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &s->arena, &moves);
-	return rc == 0 ? put_member(s, txn, a, &m, &x, &moves, true, tag) : rc;
+		rc = read_shared_facts(s, txn, &shared);
+	return rc == 0 ? put_member(s, txn, a, &m, &x, &shared, true, tag) : rc;
 }
 
 int svc_put_planned_member(struct svc *s, struct store_txn *txn, const struct member *m,
                            const struct fsm_member_extra *x, struct svc_answer *a)
 {
 	struct svc_member_tag tag = { 0 };
-	struct fsm_moves moves;
-	const int rc = fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &s->arena, &moves);
+	struct shared_facts shared;
+	const int rc = read_shared_facts(s, txn, &shared);
 
-	return rc ? rc : put_member(s, txn, a, m, x, &moves, false, &tag);
+	return rc ? rc : put_member(s, txn, a, m, x, &shared, false, &tag);
 }
 
 int svc_member_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
@@ -324,8 +348,8 @@ static int put_members(struct svc *s, struct fsm_member_iter *it, struct store_t
 	struct member m;
 	bool any = false;
 	struct svc_member_tag tag = { 0 };
-	struct fsm_moves moves;
-	int rc = fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &s->arena, &moves);
+	struct shared_facts shared;
+	int rc = read_shared_facts(s, txn, &shared);
 
 	while (rc == 0 && (rc = fsm_member_iter_next(it, &id, &record)) == 0) {
 		rc = record_read_json(&member_type, record, &s->arena, &m, NULL, NULL);
@@ -342,7 +366,7 @@ static int put_members(struct svc *s, struct fsm_member_iter *it, struct store_t
 		if (any)
 			buf_putc(&a->body, ',');
 		any = true;
-		rc = put_member(s, txn, a, &m, &x, &moves, true, &tag);
+		rc = put_member(s, txn, a, &m, &x, &shared, true, &tag);
 		if (rc != 0)
 			return rc;
 	}

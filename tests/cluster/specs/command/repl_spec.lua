@@ -87,6 +87,8 @@ describe("the REPL", function()
 			s:wait("topic not found (topic_not_found)")
 			s:line("topicz()")
 			s:wait("no function topicz; help() lists them")
+			s:line("topics{ label = wnated }")
+			s:wait("wnated was never set")
 			-- a list within a record is a table of its own
 			s:line("topic\"orders\"")
 			s:wait("\nPARTITION  STATE   LEADER")

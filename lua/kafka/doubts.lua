@@ -2,17 +2,18 @@
 --
 -- The plan covers only the partitions that --from lists, and ACLs or a filter can hide some from that list. A doubt
 -- counts only if it bears on the request: a list that lacks topics is harmless unless a broker is to be emptied.
+-- Missing evidence is not a doubt: log directories that have failed, or that --sizes lacks, count like no --sizes.
 
 local text = require "veena.kafka.text"
 
 local doubts = {}
 
----@alias veena.DoubtCode "unlisted"|"unconfirmed"|"failed-disk"|"constraints"
+---@alias veena.DoubtCode "unlisted"|"failed-disk"|"constraints"
 ---@alias veena.AddDoubt fun(code: veena.DoubtCode, format: string, ...: any)
 
 ---The values of --accept.
 ---@type veena.DoubtCode[]
-doubts.CODES = { "unlisted", "unconfirmed", "failed-disk", "constraints" }
+doubts.CODES = { "unlisted", "failed-disk", "constraints" }
 
 local SAVE_AGAIN = "save both files again, for all topics and as a user who may describe them"
 
@@ -66,23 +67,12 @@ end
 local function check_log_dirs(plan, id, add)
   local disks = plan.fleet.disks[id]
   if not disks then
-    if plan.fleet.has_sizes and plan.was_up[id] then
-      add("unconfirmed", "--sizes lacks broker %s, so it cannot confirm that the plan covers all its replicas; " ..
-        "save the log directories of all brokers", id)
-    end
     return false
   end
   local unlisted, unstored = compare_replicas(plan.fleet, id, disks)
   if unlisted[1] then
     add("unlisted", "broker %s keeps %s that --sizes shows and --from does not, such as %s; %s", id,
       text.count(#unlisted, "replica"), unlisted[1], SAVE_AGAIN)
-  end
-  if disks.error then
-    add("unconfirmed", "a log directory of broker %s has failed, so --sizes cannot confirm that the plan covers all " ..
-      "its replicas; check that --from has every topic", id)
-  elseif unstored[1] then
-    add("unconfirmed", "--sizes lacks %s that --from shows on broker %s, such as %s, so one file is partial or " ..
-      "out of date; %s", text.count(#unstored, "replica"), id, unstored[1], SAVE_AGAIN)
   end
   return not disks.error and not unstored[1]
 end

@@ -70,16 +70,28 @@ describe("a strict plan for Kafka", function()
 		assert.matches("still reassigning t/0", incomplete[1])
 	end)
 
-	case("doubts a drain if the log directories of a running broker are missing, partial or failed", function(sh)
-		for pattern, edit in pairs {
-			["%-%-sizes lacks broker 2"] = function(dirs) dirs[2] = nil end,
-			["%-%-sizes lacks 1 replica .* on broker 2, such as t%-1"] = function(dirs) dirs[2][1].partitions[2] = nil end,
-			["a log directory of broker 2 has failed"] = function(dirs) dirs[2] = { FAILED_DIR } end,
+	case("drains a broker whose log directory has failed, with a warning", function(sh)
+		save(sh, rows_of("1,2/1", "2,1"), BROKERS)
+		edit_sizes(sh, function(dirs)
+			table.remove(dirs[2][1].partitions, 1)
+			table.insert(dirs[2], FAILED_DIR)
+		end)
+		local report, warnings = plan(sh, DRAIN .. " --strict")
+		assert.equal(2, #report.moves)
+		assert.matches("a log directory of broker 2 has failed", warnings)
+	end)
+
+	case("doubts a drain with missing, partial or failed log directories only if the list lacks a partition", function(sh)
+		for _, edit in ipairs {
+			function(dirs) dirs[2] = nil end,
+			function(dirs) dirs[2][1].partitions[2] = nil end,
+			function(dirs) dirs[2] = { FAILED_DIR } end,
 		} do
 			save(sh, rows_of("1,2", "1,2", "1,3"), BROKERS)
 			edit_sizes(sh, edit)
-			assert_doubt(sh, DRAIN, "unconfirmed", pattern)
-			assert_passes(sh, "--drain 1 --minimal")
+			assert_passes(sh, DRAIN)
+			add_replica(sh, 1, "hidden-0")
+			assert_doubt(sh, DRAIN, "unlisted", "broker 2 may keep replicas .* such as hidden%-0")
 		end
 	end)
 

@@ -102,7 +102,7 @@ local function add_batches(writes, plan, dir, batches)
     table.insert(writes, { path = summary.undo_file, text = reassignment.encode(plan, partitions, {}) })
     for_report[i] = summary
     for_script[i] = summarize(plan, changes, name)
-    for_script[i].commands = script.list_steps(plan, changes, name, undo_name)
+    for_script[i].commands = script.list_steps(plan, changes, name)
   end
   table.insert(writes, { path = dir .. "/" .. SCRIPT, text = script.build(plan, for_script) })
   return for_report

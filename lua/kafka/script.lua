@@ -89,14 +89,19 @@ function script.list_commands(plan, changes, path)
   return lines
 end
 
----Returns the same commands for the script, which first checks how far the batch has come.
+---Returns the same commands for the script, which first checks how far the batch has come. The script has its own
+---list of the former replicas, so it also runs in a copy without subfolders, such as a Kubernetes ConfigMap.
 ---@param plan veena.KafkaPlan
 ---@param changes veena.KafkaChange[]
 ---@param path string
----@param undo_path string the file with the former replicas
 ---@return string[]
-function script.list_steps(plan, changes, path, undo_path)
-  local lines = { ("check %s %s"):format(path, undo_path) }
+function script.list_steps(plan, changes, path)
+  local lines = { ("check %s '"):format(path) }
+  for _, change in ipairs(changes) do
+    local p = change.partition
+    table.insert(lines, ("\t%s %s"):format(text.log_name_of(p), table.concat(p.replicas, ",")))
+  end
+  table.insert(lines, "'")
   for _, command in ipairs(build_commands(plan, changes, path)) do
     table.insert(lines, format_command(command, command.runner .. " "))
   end

@@ -11,6 +11,9 @@ case $COMMAND_CONFIG in "" | /*) ;; *) COMMAND_CONFIG=$PWD/$COMMAND_CONFIG ;; es
 cd "$(dirname "$0")"
 described=
 
+# Java exits normally after Ctrl-C, so bash would take that for a failure of the tool and go on.
+trap 'echo "Interrupted. Kafka continues a batch that has started. Run this script again to resume." >&2; exit 130' INT
+
 # Some distributions name the tools without .sh, and an older election tool has its own option for the credentials.
 run() {
 	tool=$1 option=--command-config
@@ -24,14 +27,14 @@ run() {
 	fi
 }
 
-# Compares Kafka's description of its topics with the batch $1 and its former replicas $2. Prints one of these states,
-# or else the partitions that have changed in another way:
+# Compares Kafka's description of its topics with the batch $1 and the lines $2, each with a partition and its former
+# replicas. Prints one of these states, or else the partitions that have changed in another way:
 #   pending   some partitions have their former replicas, and the others their planned ones
 #   partial   some have their former replicas, and Kafka is reassigning others
 #   started   none has its former replicas, but a copy, a throttle or an election is left
 #   finished  nothing is left
 compare() {
-	printf '%s\n' "$described" | awk '
+	printf '%s\n' "$2" END "$described" | awk '
 		function field(text, name, value) {
 			if (!match(text, name value)) return ""
 			text = substr(text, RSTART, RLENGTH)
@@ -50,14 +53,19 @@ compare() {
 			sub(/,$/, "", target)
 			return within(target, planned[p]) && within(planned[p], target) && within(removing[p], former[p])
 		}
-		input != "kafka" {
+		input == "batch" {
 			gsub(/[][ \t\r\n"]/, "")
 			topic = field($0, "topic:", "[^,]+")
 			if (topic == "") next
 			p = topic "-" field($0, "partition:", "[0-9]+")
-			ids = field($0, "replicas:", "[0-9,]*[0-9]")
-			if (input == "former") former[p] = ids
-			else { planned[p] = ids; topic_of[p] = topic; names[++count] = p }
+			planned[p] = field($0, "replicas:", "[0-9,]*[0-9]")
+			topic_of[p] = topic
+			names[++count] = p
+			next
+		}
+		input == "former" {
+			if ($0 == "END") input = "kafka"
+			else former[$1] = $2
 			next
 		}
 		{ topic = field($0, "Topic:[ \t]*", "[^ \t]+") }
@@ -71,6 +79,10 @@ compare() {
 		END {
 			for (i = 1; i <= count; i++) {
 				p = names[i]
+				if (!(p in former)) {
+					print p " is in the batch, but not in the plan of this script. Has another plan replaced the files?"
+					exit
+				}
 				if (is_moving[p] && is_on_the_way(p)) moving++
 				else if (!is_moving[p] && shown[p] == planned[p]) {
 					if (is_throttled[topic_of[p]] || index(planned[p] ",", leader[p] ",") != 1) unfinished++
@@ -87,15 +99,22 @@ compare() {
 			else if (pending) print "pending"
 			else if (moving || unfinished) print "started"
 			else print "finished"
-		}' RS='}' input=former "$2" input=planned "$1" RS='\n' input=kafka -
+		}' RS='}' input=batch "$1" RS='\n' input=former -
 }
 
 # Sets $state for a batch. A batch has whole lists of replicas, so it would revert any change made since the plan, and
-# the script ends instead. A broker's description can lag, so a difference counts only if it lasts.
+# the script ends instead. A broker's description can lag, so a difference counts only if it lasts. So does a failure,
+# because the tool fails if any topic is deleted while it runs.
 check() {
-	differences=0
+	differences=0 failures=0
 	while :; do
 		[ -n "$described" ] || described=$(run kafka-topics.sh --bootstrap-server "$BOOTSTRAP" --describe) || {
+			failures=$((failures + 1))
+			if [ "$failures" -le 2 ]; then
+				described=
+				sleep 10
+				continue
+			fi
 			printf '%s\nThe topics could not be described, so %s is not started.\n' "$described" "$1" >&2
 			exit 1
 		}

@@ -116,6 +116,38 @@ describe("the script of a plan for Kafka", function()
 		assert.equal("1 verify, 1 elect", run_script(sh, 0, shown("1,2,3/1,2/Adding Replicas: 3\tRemoving Replicas: ")))
 	end)
 
+	case("runs in a copy of the folder that lacks the files to undo it", function(sh)
+		prepare(sh)
+		sh:ok("rm -r b/undo")
+		assert.equal(SECOND, run_script(sh, 0, shown("1,3", "1,2")))
+		assert.equal("", run_script(sh, 1, shown("2,1", "1,2")))
+	end)
+
+	case("stops at a batch of another plan", function(sh)
+		prepare(sh)
+		sh:ok("cp b/batch-001.json b/batch-002.json && cp b/undo/before-001.json b/undo/before-002.json")
+		local calls, output = run_script(sh, 1, shown("1,3", "1,2"))
+		assert.equal("", calls)
+		assert.matches("t%-0 is in the batch, but not in the plan", output)
+	end)
+
+	case("describes the topics again after a passing failure", function(sh)
+		prepare(sh)
+		sh:ok([[sed -i '1a test -e "$HOME/failed" || { : >"$HOME/failed"; echo Error; exit 1; }' bin/kafka-topics.sh]])
+		assert.equal(FIRST .. ", " .. SECOND, run_script(sh, 0, shown("1,2", "1,2")))
+	end)
+
+	case("starts no further batch after Ctrl-C, although Kafka's tool exits normally", function(sh)
+		prepare(sh)
+		sh:write("shown-1", shown("1,2", "1,2"))
+		sh:write("bin/kafka-leader-election.sh", '#!/bin/sh\nkill -INT "$PPID"; exit 130\n')
+		for _, shell in ipairs { "sh", "bash" } do
+			sh:exits(130, ": >calls; set -m; PATH=$PWD/bin:$PATH BOOTSTRAP=k THROTTLE=5 " .. shell .. " b/run.sh & wait $!",
+				"Run this script again")
+			assert.not_matches("002", harness.read(sh.c.dir .. "/calls"))
+		end
+	end)
+
 	case("reads a batch that has been reformatted", function(sh)
 		prepare(sh)
 		sh:write("b/batch-001.json",

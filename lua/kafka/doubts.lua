@@ -15,7 +15,7 @@ local doubts = {}
 ---@type veena.DoubtCode[]
 doubts.CODES = { "unlisted", "failed-disk", "constraints" }
 
-local SAVE_AGAIN = "save both files again, for all topics and as a user who may describe them"
+local SAVE_AGAIN = "save the files again, for all topics and as a user who may describe them"
 
 ---@param ids string[]
 ---@param wanted string
@@ -35,18 +35,18 @@ end
 ---@param id string
 ---@param disks veena.KafkaDisks
 ---@return string[] unlisted replicas that only the log directories have
----@return string[] unstored replicas in sync that only the list has
+---@return boolean is_partial only the list has some replica that is in sync
 local function compare_replicas(fleet, id, disks)
   local is_stored = text.set_of(disks.replicas)
   local is_explained = {}
   local unlisted = {}
-  local unstored = {}
+  local is_partial = false
   for _, p in ipairs(fleet.partitions) do
     if p.is_reassigning or contains(p.replicas, id) then
       local name = text.log_name_of(p)
       is_explained[name] = true
       if p.in_sync[id] and not p.is_reassigning and not is_stored[name] then
-        table.insert(unstored, name)
+        is_partial = true
       end
     end
   end
@@ -56,36 +56,41 @@ local function compare_replicas(fleet, id, disks)
       table.insert(unlisted, name)
     end
   end
-  return unlisted, unstored
+  return unlisted, is_partial
 end
 
----Returns true if the log directories show everything that the broker holds.
----@param plan veena.KafkaPlan
----@param id string a drained broker
----@param add veena.AddDoubt
----@return boolean
-local function check_log_dirs(plan, id, add)
-  local disks = plan.fleet.disks[id]
-  if not disks then
-    return false
+---Returns a partition that the files know, that --from lacks, and of which the broker's log directories say nothing.
+---@param fleet veena.KafkaFleet
+---@param disks? veena.KafkaDisks
+---@param is_partial boolean they lack a listed replica, because of a filter for topics or because one was deleted
+---@return string? name
+local function find_unknown_partition(fleet, disks, is_partial)
+  if not disks or disks.error then
+    return fleet.gap_example or fleet.unlisted_example
+  elseif is_partial then
+    return fleet.gap_example
   end
-  local unlisted, unstored = compare_replicas(plan.fleet, id, disks)
-  if unlisted[1] then
-    add("unlisted", "broker %s keeps %s that --sizes shows and --from does not, such as %s; %s", id,
-      text.count(#unlisted, "replica"), unlisted[1], SAVE_AGAIN)
-  end
-  return not disks.error and not unstored[1]
+  return nil
 end
 
 ---@param plan veena.KafkaPlan
 ---@param add veena.AddDoubt
 local function check_drains(plan, add)
-  local unlisted_example = plan.fleet.unlisted_example
+  local fleet = plan.fleet
   for _, id in ipairs(plan.request.drained) do
-    local is_known = check_log_dirs(plan, id, add)
-    if not is_known and unlisted_example then
-      add("unlisted", "broker %s may keep replicas of partitions that --from lacks, such as %s; save all topics, " ..
-        "as a user who may describe them", id, unlisted_example)
+    local disks = fleet.disks[id]
+    local unlisted = {}
+    local is_partial = false
+    if disks then
+      unlisted, is_partial = compare_replicas(fleet, id, disks)
+    end
+    local unknown = find_unknown_partition(fleet, disks, is_partial)
+    if unlisted[1] then
+      add("unlisted", "broker %s keeps %s that --sizes shows and --from does not, such as %s; %s", id,
+        text.count(#unlisted, "replica"), unlisted[1], SAVE_AGAIN)
+    elseif unknown then
+      add("unlisted", "broker %s may keep replicas of partitions that --from lacks, such as %s; %s", id, unknown,
+        SAVE_AGAIN)
     end
   end
 end

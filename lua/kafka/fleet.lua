@@ -31,7 +31,8 @@ local text = require "veena.kafka.text"
 ---@field partitions veena.KafkaPartition[] in the order of the file
 ---@field has_sizes boolean
 ---@field disks table<string, veena.KafkaDisks> by broker, for those that --sizes has
----@field unlisted_example? string a partition that exists according to the files, but is not in `partitions`
+---@field gap_example? string a partition that --from lacks, although its numbers or headings imply it
+---@field unlisted_example? string a partition that --sizes has, and --from lacks
 
 local PARTITIONS_MAX = 4096 -- of one topic in veena
 local TOPIC_NAME_MAX = 249 -- Kafka's own limit
@@ -203,7 +204,7 @@ return function(name, content, brokers_file, sizes_file)
     number_partitions(name, topic)
   end
   local fleet = { brokers = brokers, topics = topics, partitions = rows, has_sizes = sizes_file ~= nil, disks = {},
-    unlisted_example = find_missing_partition(topics, headings or {}) }
+    gap_example = find_missing_partition(topics, headings or {}) }
   if sizes_file then
     add_sizes(sizes_file, fleet)
   end

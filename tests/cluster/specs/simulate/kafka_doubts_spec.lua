@@ -81,10 +81,9 @@ describe("a strict plan for Kafka", function()
 		assert.matches("a log directory of broker 2 has failed", warnings)
 	end)
 
-	case("doubts a drain with missing, partial or failed log directories only if the list lacks a partition", function(sh)
+	case("doubts a drain with missing or failed log directories only if the list lacks a partition", function(sh)
 		for _, edit in ipairs {
 			function(dirs) dirs[2] = nil end,
-			function(dirs) dirs[2][1].partitions[2] = nil end,
 			function(dirs) dirs[2] = { FAILED_DIR } end,
 		} do
 			save(sh, rows_of("1,2", "1,2", "1,3"), BROKERS)
@@ -93,6 +92,16 @@ describe("a strict plan for Kafka", function()
 			add_replica(sh, 1, "hidden-0")
 			assert_doubt(sh, DRAIN, "unlisted", "broker 2 may keep replicas .* such as hidden%-0")
 		end
+	end)
+
+	case("drains although topics were deleted, or created on other brokers, before the sizes were saved", function(sh)
+		local rows = rows_of("1,2", "1,2", "1,3")
+		save(sh, rows, BROKERS)
+		edit_sizes(sh, function(dirs) dirs[2][1].partitions[2] = nil end)
+		add_replica(sh, 1, "new-0")
+		assert_passes(sh, DRAIN)
+		sh:write("topics", kafka_files.describe(rows) .. "Topic: u\tPartitionCount: 1\tConfigs: \n")
+		assert_doubt(sh, DRAIN, "unlisted", "broker 2 may keep replicas .* such as u%-0")
 	end)
 
 	case("doubts the drain of a dead broker only if the list lacks a partition", function(sh)

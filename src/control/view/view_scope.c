@@ -10,6 +10,7 @@
 #include "fsm/workers/workers.h"
 
 #define SCOPE_MOVES_MAX 8192 /* This keeps a plan below the limit on its length. */
+#define OUTAGE_END_MS 30000  /* The workers' last failures in one outage are at most this far apart. */
 
 /* A worker serves a topic. Sorted, those of one topic form a run. */
 struct offer {
@@ -101,12 +102,16 @@ struct view_scope *view_list_scopes(const struct cluster_view *v, struct str top
 }
 
 /* Is the shard to blame for its failure on this new worker? After an outage, every shard has failed on proven workers.
- * That must not excuse a bad release, so the excuse ends when the shard runs again. */
+ * That must not excuse a bad release, so the excuse ends when the shard runs again. If the new worker was the last to
+ * give it up, the excuse begins only when it has failed on the next one. */
 static bool is_excused(const struct cluster_view *v, struct str worker, struct str topic, uint32_t partition,
                        const struct fsm_shard_fault *fault)
 {
-	const bool is_running = fsm_shard_owner(v->txn, topic, partition).owner.len > 0 &&
-	                        fsm_get_run(v->txn, topic, partition).state == SHARD_RUNNING;
+	const bool has_owner = fsm_shard_owner(v->txn, topic, partition).owner.len > 0;
+	const struct fsm_run run = fsm_get_run(v->txn, topic, partition);
+	const bool is_running = has_owner && run.state == SHARD_RUNNING;
+	if (str_eq(fault->worker, worker) && !(has_owner && fsm_run_is_offline(&run)))
+		return false;
 	return !is_running && fsm_shard_was_given_up_by(fault, worker) && fsm_shard_fails_on_proven(v->txn, fault);
 }
 
@@ -132,8 +137,6 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, str
 			s->counts[owner - s->rows].owned++;
 			s->counts[owner - s->rows].leaving += target != NULL;
 		}
-		if (owner && !s->standing[owner - s->rows].runs_a_shard)
-			s->standing[owner - s->rows].runs_a_shard = fsm_get_run(v->txn, name, p).state == SHARD_RUNNING;
 		if (owner && owner->worker.readiness == FSM_WORKER_FAILING)
 			s->standing[owner - s->rows].is_suspect |= counts_against_owner(v, owner->id, name, p);
 		if (target)
@@ -154,10 +157,16 @@ static void weigh_fault(const struct cluster_view *v, struct view_scope *s, stru
 {
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
-		if (m->worker.readiness != FSM_WORKER_FAILING)
-			s->standing[i].is_blamed |= str_eq(m->id, fault->blamed);
-		else if (!s->standing[i].is_suspect && fsm_shard_was_given_up_by(fault, m->id))
-			s->standing[i].is_suspect = !is_excused(v, m->id, at.topic, at.partition, fault);
+		struct view_worker *w = &s->standing[i];
+		if (str_eq(m->id, fault->worker) && fault->steady_ms > w->failed_ms)
+			w->failed_ms = fault->steady_ms;
+		if (m->worker.readiness == FSM_WORKER_FAILING) {
+			if (!w->is_suspect && fsm_shard_was_given_up_by(fault, m->id))
+				w->is_suspect = !is_excused(v, m->id, at.topic, at.partition, fault);
+		} else if (str_eq(m->id, fault->blamed)) {
+			w->is_blamed = true;
+			w->fails_alone |= fsm_shard_failed_only_on(v->txn, at.topic, at.partition, m->id, v->steady_ms);
+		}
 	}
 }
 
@@ -186,19 +195,27 @@ static bool is_stated_as(const struct cluster_view *v, struct str id, const char
 	       view_get_stated_integer(v, fsm_member_key(FSM_REPORT_STATED, id), avoided, INT64_MIN);
 }
 
-/* Most workers are blamed for minutes after an outage, or if a small group has a shard with bad data. A broken machine
- * then differs from the others in that no shard runs on it. */
-static bool is_broken(const struct view_worker *w)
+static int compare_times(const void *a, const void *b)
 {
-	return w->is_blamed && !w->runs_a_shard;
+	const uint64_t *x = a, *y = b;
+	return (*x > *y) - (*x < *y);
+}
+
+/* Most workers are blamed for minutes after an outage, or if a small group has a shard with bad data. A machine that is
+ * broken meanwhile shows in a failure that no other worker has shared, or that comes well after those of the others. */
+static bool is_broken(const struct view_scope *s, const struct view_worker *w)
+{
+	const bool fails_later = w->failed_ms > s->outage_ms + OUTAGE_END_MS;
+	return w->is_blamed && (fails_later || (w->fails_alone && !s->most_fail_alone));
 }
 
 /* Suspects do not count towards a majority: a crash loop or a bad release can leave any number of them. Nor do
  * workers that are not ready. The rebalance takes no shard from an avoided worker, so a new one beside a single blamed
  * worker would pass for a spare, and its release would go untested. */
-static void assess_workers(const struct cluster_view *v, struct view_scope *s)
+static void assess_workers(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
 {
-	size_t receivers = 0, blamed = 0, broken = 0;
+	uint64_t *failed_ms = arena_alloc(arena, (s->workers.count + 1) * sizeof(*failed_ms));
+	size_t receivers = 0, blamed = 0, alone = 0;
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
 		struct view_worker *w = &s->standing[i];
@@ -210,13 +227,17 @@ static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 		const bool is_unready =
 		    m->worker.readiness == FSM_WORKER_WAITING || m->worker.readiness == FSM_WORKER_FAILING;
 		if (w->receives && !w->is_suspect && !is_unready) {
-			receivers++;
+			failed_ms[receivers++] = w->failed_ms;
 			blamed += w->is_blamed;
-			broken += is_broken(w);
+			alone += w->fails_alone;
 		}
 	}
 	s->most_fail = 2 * blamed > receivers;
-	s->most_are_broken = 2 * broken > receivers;
+	s->most_fail_alone = 2 * alone > receivers;
+	if (s->most_fail) {
+		qsort(failed_ms, receivers, sizeof(*failed_ms), compare_times);
+		s->outage_ms = failed_ms[(receivers - 1) / 2];
+	}
 }
 
 static bool is_avoided(const struct view_scope *s, size_t row, enum view_avoid level,
@@ -226,7 +247,7 @@ static bool is_avoided(const struct view_scope *s, size_t row, enum view_avoid l
 	const struct str id = s->rows[row].id;
 	if (level <= VIEW_AVOID_FAILING && !s->most_fail && (w->is_blamed || (fault && fsm_shard_has_tried(fault, id))))
 		return true;
-	if (level <= VIEW_AVOID_FAILING && !s->most_are_broken && is_broken(w))
+	if (level <= VIEW_AVOID_FAILING && is_broken(s, w))
 		return true;
 	if (level <= VIEW_AVOID_SUSPECT && w->is_suspect)
 		return true;
@@ -279,7 +300,7 @@ void view_enter_scope(struct cluster_view *v, struct view_scope *s, struct arena
 	if (v->settings[FSM_SETTING_MAX_MOVES] > 0)
 		v->settings[FSM_SETTING_MAX_MOVES] = move_budget(v, s);
 	weigh_faults(v, s);
-	assess_workers(v, s);
+	assess_workers(v, s, arena);
 	for (enum view_avoid level = VIEW_AVOID_FAILING; level < VIEW_AVOID_NONE; level++)
 		if (view_avoid_workers(s, level, NULL) > 0)
 			break;

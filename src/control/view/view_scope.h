@@ -11,11 +11,12 @@
 
 /* The reasons to give a worker no shard. */
 struct view_worker {
-	bool receives;   /* It accepts shards, if only as a last resort. */
-	bool is_blamed;  /* It has recently given up a shard with an error. */
-	bool is_suspect; /* It is delayed or about to be, or its first shards have failed. No cap applies. */
-	bool is_late;    /* It has missed a heartbeat, so it may be dead. */
-	bool runs_a_shard;
+	bool receives;      /* It accepts shards, if only as a last resort. */
+	bool is_blamed;     /* It has recently given up a shard with an error. */
+	bool is_suspect;    /* It is delayed or about to be, or its first shards have failed. No cap applies. */
+	bool is_late;       /* It has missed a heartbeat, so it may be dead. */
+	bool fails_alone;   /* A shard that blames it has failed nowhere else. */
+	uint64_t failed_ms; /* the latest steady time at which it was a shard's last worker to fail; 0 if none */
 };
 
 struct view_scope {
@@ -28,7 +29,8 @@ struct view_scope {
 	struct view_scope *next;
 	struct view_worker *standing; /* by row */
 	bool most_fail;       /* The cause is then likely shared, and the few others must not get every shard. */
-	bool most_are_broken; /* The same for the blamed workers that run no shard. */
+	bool most_fail_alone; /* The same for `fails_alone`. */
+	uint64_t outage_ms;   /* With `most_fail`, the time since which most workers have failed. */
 };
 
 /* Which workers get no shard, from the strictest level. Each level also avoids those of the next ones. */

@@ -116,6 +116,14 @@ struct str fsm_find_former_owner(struct store_txn *txn, struct str topic, uint32
 	return newest;
 }
 
+bool fsm_shard_failed_only_on(struct store_txn *txn, struct str topic, uint32_t partition, struct str worker,
+                              uint64_t steady_ms)
+{
+	struct former_owner former;
+	return get_former(txn, topic, partition, steady_ms, &former) && former.departure == DEPARTURE_FAILED &&
+	       has_identity(txn, worker, former.name, former.user);
+}
+
 static int is_being_emptied(struct apply *a, struct str id, bool *out)
 {
 	struct member member;

@@ -227,6 +227,23 @@ describe("shards", function()
 		end)
 	end)
 
+	Fleet.case("that restart after a bad release are not sent back to it after an outage", Fleet.jobs(4), function(fleet)
+		local node = fleet.node
+		local good = fleet:add_worker(JOBS, nil, REPORTING)
+		fleet:wait("even", 4)
+		good:report("running")
+		for partition = 0, 3 do good:release("jobs/" .. partition, "the database is down") end
+		fleet:wait("even", 4)
+		good:report("running")
+		local bad = fleet:add_worker(JOBS, nil, REPORTING)
+		await_shards(fleet, bad, 1)
+		bad:report("failed")
+		bad:release(next(bad.running), "exit status 1")
+		fleet:wait("even", 4, { good })
+		await_rebalance(node, fleet)
+		assert.same({ 4, 0 }, { #good.shards, #moves(node) })
+	end)
+
 	Fleet.case("that once failed elsewhere do not make a worker with a broken topic ready #extended",
 		Fleet.jobs(1), function(fleet)
 		local node = fleet.node

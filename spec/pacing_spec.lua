@@ -161,4 +161,19 @@ describe("a worker that sends no reports", function()
     assert.equal(6, #workers:run({ rebalance = BY_CPU }, 1800).moves)
     assert.matches("d does not report the cpu of its shards", veena.try(BY_CPU, workers.cluster).reason)
   end)
+
+  it("attracts none if it has reported before", function()
+    local workers = settled()
+    workers:set("c", { mute = true })
+    assert.same({}, workers:run({ rebalance = BY_CPU }, 1800).moves)
+  end)
+
+  it("attracts none if its reports are empty", function()
+    local c = settled().cluster
+    local empty = { { member = "c", stats = {} } }
+    for number = 16, 23 do
+      table.insert(empty, { topic = "jobs", partition = number, stats = {} })
+    end
+    assert.same({}, veena.try(BY_CPU, c:report(empty)).intents)
+  end)
 end)

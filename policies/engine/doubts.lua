@@ -36,10 +36,18 @@ local function add_warming_load(plan, sum, m)
   return total
 end
 
----A worker that sends no reports looks emptier whenever the last report of a shard that it has taken expires.
+---@type fun(m: engine.Member, metric: string): boolean
+local function reports_own(m, metric)
+  return m.ledger ~= nil and m.ledger.noise ~= nil and m.ledger.noise[metric] ~= nil
+end
+
+---A worker whose reports are missing or empty looks emptier whenever it loses the number of a shard that it has taken.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, m: engine.Member): boolean
 local function is_mute(plan, sum, m)
-  return count_reports(m) == 0 and plan.cluster:loads(m.id, sum.metric).reported < plan.cluster:counts(m.id).owned
+  if reports_own(m, sum.metric) then
+    return false
+  end
+  return plan.cluster:loads(m.id, sum.metric).reported < plan.cluster:counts(m.id).owned
 end
 
 ---Returns a function that is true if the gap between two workers may not really be above `least_gap`, and that then
@@ -49,7 +57,9 @@ end
 ---@return fun(from: engine.Member, to: engine.Member, least_gap: number): boolean
 function doubts.new(plan, sum)
   local oldest = 0.0
+  local is_reported = false
   for _, m in ipairs(plan.eligible) do
+    is_reported = is_reported or reports_own(m, sum.metric)
     oldest = math.max(oldest, count_reports(m))
   end
   local may_be_warming = oldest < WINDOW and plan.now - plan.survey.moved_at < WARM_UP_S
@@ -57,7 +67,7 @@ function doubts.new(plan, sum)
   return function(from, to, least_gap)
     if oldest == 0 then
       return false
-    elseif is_mute(plan, sum, to) then
+    elseif is_reported and is_mute(plan, sum, to) then
       outcome.note(plan, obstacles.UNREPORTED, "%s does not report the %s of its shards", to.id, sum.metric)
       return true
     elseif not may_be_warming then

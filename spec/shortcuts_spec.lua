@@ -272,6 +272,23 @@ describe("a rule on a large cluster", function()
     assert.same({}, veena.simulate({ layout = layout 'm.id == "b1" and m ~= from' }, build(8)).moves)
   end)
 
+  it("is not named as the obstacle to a move that the loads rule out", function()
+    local description = { members = {}, topics = {}, assignments = {} }
+    for i, sizes in ipairs{ { 1400, 1e6 }, { 1400, 1e6 }, { 700, 2.1e6 } } do
+      description.members[i] = { id = "b" .. i }
+      description.topics[i] = { name = "t" .. i, partitions = sizes[1] }
+      for number = 0, sizes[1] - 1 do
+        table.insert(description.assignments, { topic = "t" .. i, partition = number, owner_id = "b" .. i,
+          stats = { bytes = sizes[2] } })
+      end
+    end
+    local c = veena.cluster(description)
+    for _, few_replicas in ipairs{ "math.huge", "0" } do
+      local r = veena.try(rebalance(few_replicas), c, { layout = layout 'm.id == "b3" and m ~= from' })
+      assert.equal("balanced", r.reason, few_replicas)
+    end
+  end)
+
   it("costs a fraction of the instructions without the shortcuts", function()
     local c = build(8)
     local function count(few_replicas)

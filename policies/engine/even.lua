@@ -31,13 +31,17 @@ local charge = budget.charge
 local function try_pair(plan, measure, query)
   local from = query.from
   local to = query.to
-  local is_final = true ---@type boolean?
-  local p
-  query.obstacle = objections.to_member(plan, to)
-  if not query.obstacle then
-    p, is_final = measure.pick(query)
+  -- Nothing can move to a member that a rule has closed. But the rule is only the obstacle if a partition would
+  -- otherwise move, so the search still looks for one until the goal has an obstacle to report.
+  query.seeks_obstacle = objections.to_member(plan, to) ~= nil
+  if query.seeks_obstacle and plan.outcome.obstacles[plan.goal.name] then
+    return false, true
   end
-  if p and plan.held then
+  local p, is_final = measure.pick(query)
+  if p and query.seeks_obstacle then
+    p = nil
+    is_final = true
+  elseif p and plan.held then
     p = require("engine.held").choose_permitted(plan, measure, query, p)
     if not p then
       return false, true

@@ -25,6 +25,7 @@ local pick = {}
 ---@field obstacle? engine.Obstacle
 ---@field fallback? engine.Partition one that could move, but should stay if another can go
 ---@field gave_up? boolean
+---@field seeks_obstacle? boolean nothing can move, so the result is the partition that has settled `obstacle`
 ---@field is_repeated? boolean the same search has failed before, so nothing was examined
 
 ---The loads that a query accepts. It spares `fits` the topics that are wholly outside.
@@ -75,7 +76,7 @@ local function is_movable(plan, p, query)
     if obstacle == obstacles.IN_FLIGHT or not query.obstacle or query.obstacle == obstacles.SITES then
       query.obstacle = obstacle
     end
-    return false
+    return query.seeks_obstacle == true and obstacle ~= obstacles.SITES
   end
   local has_returned = p.former_owner == from and plan.returns_shards
   if has_returned or model.is_beside_relative(plan, p, to) then

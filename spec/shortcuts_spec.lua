@@ -289,6 +289,34 @@ describe("a rule on a large cluster", function()
     end
   end)
 
+  it("is at fault, and not the rebalance, if it never returns", function()
+    local endless = veena.policy{ source = format_layout("false", nil, 'while p.topic == "t2" do end') }
+    local ok, fault = pcall(veena.try, rebalance("0"), build(8), { layout = endless })
+    assert.is_false(ok)
+    assert.matches("budget", fault.message)
+    assert.equal("layout", fault.policy)
+  end)
+
+  it("stays within the budget if each call is costly", function()
+    local statement = "local disk = m.tags.disk for _ = 1, 20000 do disk = disk or p.topic end"
+    local costly = veena.policy{ source = format_layout("false", nil, statement) }
+    assert.matches("searching", veena.try(rebalance("0"), build(8), { layout = costly }).reason)
+  end)
+
+  it("stays within the budget if it closes many members, topic by topic", function()
+    local description = { members = {}, topics = {}, assignments = {} }
+    for i = 1, 40 do
+      description.members[i] = { id = "b" .. i, tags = { disk = i > 2 and "hdd" or "ssd" } }
+    end
+    for t = 1, 300 do
+      description.topics[t] = { name = "t" .. t, partitions = 1 }
+      description.assignments[t] = { topic = "t" .. t, partition = 0, owner_id = "b" .. t % 2 + 1 }
+    end
+    local statement = "if m.tags.disk == 'ssd' then return false end for _ = 1, 2000 do local _ = p.topic end"
+    local costly = veena.policy{ source = format_layout("true", nil, statement) }
+    assert.same({}, veena.try(rebalance("0"), veena.cluster(description), { layout = costly }).intents)
+  end)
+
   it("costs a fraction of the instructions without the shortcuts", function()
     local c = build(8)
     local function count(few_replicas)

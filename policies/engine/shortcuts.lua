@@ -20,6 +20,7 @@ local shortcuts = {}
 ---@field memos table<engine.Goal, engine.Memo>
 ---@field members table<engine.Member, table> their stand-ins
 ---@field someone_else table the stand-in for a `from` that is not the member
+---@field closing_work number what the decision may still spend on finding closed members
 
 ---What is known about one hook, for one state of its variables.
 ---@class engine.Memo
@@ -52,7 +53,8 @@ local shortcuts = {}
 
 local UNKNOWN = "unknown"
 local ANYONE = {} -- the member in a question about all members
-local TRIAL_WORK = 400
+local TRIAL_WORK = 200 -- besides the instructions that the sandbox counts
+local TOPIC_WORK = 200
 local LOOKUP_WORK = 80
 local CALL_WORK = 200 -- what a known answer saves
 local CREDIT = 100000 -- the work that the answers for single replicas may cost beyond what they save
@@ -175,8 +177,8 @@ local function ask(plan, memo, scope, question, m)
   elseif question == "targets" then
     from = plan.shortcuts.someone_else
   end
-  local has_returned, result = plan.cluster:try_read_only(memo.hook, memo.plan, scope.p, stand_in, from)
-  charge(plan.budget, TRIAL_WORK)
+  local spent, has_returned, result = plan.cluster:try_read_only(memo.hook, memo.plan, scope.p, stand_in, from)
+  charge(plan.budget, TRIAL_WORK + spent)
   answer = UNKNOWN
   if has_returned and type(result) ~= "number" then -- A number is an error, which a real call must report.
     answer = not not result
@@ -317,6 +319,7 @@ local function forbids_every_topic(plan, goal, memo, m)
     return answer
   end
   for listed in plan.cluster:topics() do
+    charge(plan.budget, TOPIC_WORK)
     local applies = not goal.applies or goal.applies(plan, listed.name)
     if not applies or plan.budget.work <= 0 or read_memo(plan, goal) ~= memo then
       return false
@@ -340,8 +343,9 @@ function shortcuts.forbids_all(plan, goal, m)
   if not memo then
     return false
   elseif memo.forbids_all[m] == nil then
-    budget.run_apart(plan.budget, budget.ALLOWANCE, function()
+    budget.run_apart(plan.budget, plan.shortcuts.closing_work, function()
       memo.forbids_all[m] = forbids_every_topic(plan, goal, memo, m)
+      plan.shortcuts.closing_work = plan.budget.work
     end)
   end
   return memo.forbids_all[m]
@@ -406,7 +410,8 @@ end
 ---Switches the shortcuts on for this decision.
 ---@type fun(plan: engine.Plan)
 function shortcuts.start(plan)
-  plan.shortcuts = { memos = {}, members = {}, someone_else = new_stand_in(plan, SEALED, {}) }
+  plan.shortcuts = { memos = {}, members = {}, someone_else = new_stand_in(plan, SEALED, {}),
+    closing_work = 2 * budget.ALLOWANCE }
   plan.shortcuts.members[ANYONE] = new_stand_in(plan, SEALED, {})
   for _, goal in ipairs(plan.rules) do
     if goal.own_forbids then

@@ -58,15 +58,21 @@ static LUA_JUMPS int view_try_layout(lua_State *L)
 	return call_layout(L, true);
 }
 
-/* try_read_only(f, ...) returns true and the result of the call, or false if it has failed or could have had an effect.
- * It is no call of the layout, because nothing can show that it has happened. */
+/* try_read_only(f, ...) returns the instructions that the call took, and then true and its result, or false if it has
+ * failed or could have had an effect. An exhausted budget ends the run, and is the layout's fault. */
 static LUA_JUMPS int view_try_read_only(lua_State *L)
 {
-	const struct cluster_view *v = cluster_view_at(L, 1);
+	struct cluster_view *v = cluster_view_at(L, 1);
 	luaL_argcheck(L, v && v->sb, 1, "has no sandbox");
 	luaL_checktype(L, 2, LUA_TFUNCTION);
+	const uint64_t before = sandbox_instructions(v->sb);
+	const bool was_in_layout = v->in_layout;
+	v->in_layout = true;
 	lua_pushboolean(L, sandbox_call_read_only(L, lua_gettop(L) - 2));
+	v->in_layout = was_in_layout;
 	lua_replace(L, 1);
+	lua_pushinteger(L, (lua_Integer)(sandbox_instructions(v->sb) - before));
+	lua_insert(L, 1);
 	return lua_gettop(L);
 }
 

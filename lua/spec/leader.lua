@@ -21,6 +21,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field skip_s? number time that passes for the controllers' timers, but not for the cluster
 ---@field lists_touched? boolean
 ---@field ignores_rules? boolean the engine asks no rule of the rebalance
+---@field has_same_policies? boolean they are those of the cluster's last turn, so a final plan need not run again
 
 ---@class veena.Turn what the controllers did at one instant
 ---@field has_changed boolean an intent of a policy took effect, or a leader changed
@@ -29,6 +30,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field leader_changes integer
 ---@field deferred_moves integer moves of shards that the plan wanted, and the core's pacing put off
 ---@field is_continuation? boolean the plan only went on with moves that an earlier pass had to put off
+---@field is_repeated boolean nothing has changed since a final plan, which stands for this one
 ---@field reason? string that of the plan, if there was one
 ---@field state? string how the engine's pass has ended
 ---@field summary? string
@@ -62,6 +64,10 @@ Run.__index = Run
 ---@field quiet_s? number the time without a change after which the fleet counts as settled
 
 local leader = {}
+
+---By cluster, the policies of its last turn. A run never changes its own.
+---@type table<table, table<string, userdata>>
+local last_policies = setmetatable({}, { __mode = "k" })
 
 ---Returns the first kind whose function the policy has.
 ---@param policy userdata
@@ -255,6 +261,8 @@ function Run:turn(options)
   options = options or {}
   options.paused, options.lists_touched = self.paused, self.brokers ~= nil
   options.ignores_rules = self.ignores_rules
+  options.has_same_policies = last_policies[self.cluster] == self.policies
+  last_policies[self.cluster] = self.policies
   local report, turn = self.report, controller.turn(self.cluster, self.policies, options)
   local earlier_moves = #report.moves
   for _, intent in ipairs(turn.intents) do

@@ -2,6 +2,7 @@
 -- Counts the repairs and drains that still wait after a pass. No pass reads them all, so the counts come from the
 -- members' totals. Only the share of a dead member's replicas that the goals forbid is estimated, from a sample.
 
+local clock = require "engine.clock"
 local model = require "engine.model"
 local repairs = require "engine.repairs"
 local risks = require "engine.risks"
@@ -105,7 +106,7 @@ end
 ---@type fun(plan: engine.Plan, record: engine.Risks, result: engine.Backlog)
 local function add_lost_and_stalled(plan, record, result)
   local count = -plan.slots.restoring
-  for _, sample in ipairs(record.groups[1] and plan.cluster:at_risk({}, #plan.members, plan.seed) or {}) do
+  for _, sample in ipairs(record.groups[1] and clock.sample_at_risk(plan, {}, #plan.members) or {}) do
     count = count + sample.total
   end
   add(result, "repair", count, count * mean_bytes(plan))

@@ -3,6 +3,7 @@
 
 local budget = require "engine.budget"
 local changes = require "engine.changes"
+local clock = require "engine.clock"
 local even = require "engine.even"
 local fleet = require "engine.fleet"
 local model = require "engine.model"
@@ -161,7 +162,7 @@ end
 local function query_settled(plan, topic, from, to)
   ---@type fun(p: engine.Partition): boolean
   local function fits(p)
-    if plan.now - (p.record.moved_at or 0) < SETTLE_S then
+    if clock.is_recent(plan, p.record.moved_at, SETTLE_S) then
       outcome.wait(plan, "recent_moves", topic)
       return false
     end

@@ -9,6 +9,7 @@
 --   m.bytes   the least that stays on it for good. It decides whether partitions must leave.
 
 local causes = require "engine.causes"
+local clock = require "engine.clock"
 local drafts = require "engine.drafts"
 local model = require "engine.model"
 local needs = require "engine.needs"
@@ -144,7 +145,7 @@ local function has_unsized_arrival(plan, m)
       ---@type engine.Assignment
       local a = plan.cluster:assignment(entry.topic, number)
       local is_sized = a.stats and a.stats.bytes or a.last_bytes
-      if not is_sized and plan.now - (a.moved_at or 0) < LATE_S then
+      if not is_sized and clock.is_recent(plan, a.moved_at, LATE_S) then
         return true
       end
     end
@@ -156,8 +157,8 @@ end
 ---seen its size. In a large cluster, the search costs more than a few partitions matter.
 ---@type fun(plan: engine.Plan): engine.Member?
 function disks.find_unsized_arrival(plan)
-  local is_possible = plan.cluster.leader_for_s < LATE_S and not plan.is_large and plan.has_load
-    and plan.survey.mean_bytes > 0 and plan.now - plan.survey.moved_at < LATE_S
+  local is_possible = clock.is_new_leader(plan, LATE_S) and not plan.is_large and plan.has_load
+    and plan.survey.mean_bytes > 0 and clock.is_recent(plan, plan.survey.moved_at, LATE_S)
   if is_possible then
     for _, m in ipairs(plan.eligible) do
       if has_unsized_arrival(plan, m) then

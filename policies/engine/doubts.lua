@@ -1,6 +1,7 @@
 --!veena 2
 -- Keeps the balance of workers from acting on loads that may be false. Each of those moves would cause the next one.
 
+local clock = require "engine.clock"
 local model = require "engine.model"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
@@ -28,7 +29,7 @@ local function add_warming_load(plan, sum, m)
   for _, entry in ipairs(plan.cluster:holdings(m.id)) do
     for _, number in ipairs(entry) do
       local p = model.partition(plan, entry.topic, number)
-      if plan.now - (p.record.moved_at or 0) < WARM_UP_S then
+      if clock.is_recent(plan, p.record.moved_at, WARM_UP_S) then
         total = total + sum.value(p)
       end
     end
@@ -62,7 +63,7 @@ function doubts.new(plan, sum)
     is_reported = is_reported or reports_own(m, sum.metric)
     oldest = math.max(oldest, count_reports(m))
   end
-  local may_be_warming = oldest < WINDOW and plan.now - plan.survey.moved_at < WARM_UP_S
+  local may_be_warming = oldest < WINDOW and clock.is_recent(plan, plan.survey.moved_at, WARM_UP_S)
   local warming = {}
   return function(from, to, least_gap)
     if oldest == 0 then

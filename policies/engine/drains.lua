@@ -4,6 +4,7 @@
 local budget = require "engine.budget"
 local causes = require "engine.causes"
 local changes = require "engine.changes"
+local clock = require "engine.clock"
 local drafts = require "engine.drafts"
 local fleet = require "engine.fleet"
 local model = require "engine.model"
@@ -41,8 +42,8 @@ local function find_absence(plan, m)
     code = "target_unreported"
     until_s = (plan.cluster:member(m.id).status_since or 0) + fleet.REPORT_S
   end
-  if code and until_s > plan.now then
-    return { code = code, m.id, math.ceil(until_s - plan.now) }
+  if code and clock.is_before(plan, until_s) then
+    return { code = code, m.id, math.ceil(until_s - clock.now(plan)) }
   end
   return nil
 end

@@ -4,6 +4,7 @@
 
 local budget = require "engine.budget"
 local changes = require "engine.changes"
+local clock = require "engine.clock"
 local objections = require "engine.objections"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
@@ -104,9 +105,9 @@ end
 ---@type fun(plan: engine.Plan, measure: engine.Measure, donors: engine.Member[], receivers: engine.Member[])
 local function probe(plan, measure, donors, receivers)
   while search.is_open(plan) do
-    plan.seed = (plan.seed + 1) * 0x9e3779b97f4a7c15 >> 34
-    local from = donors[plan.seed % #donors + 1]
-    local to = receivers[(plan.seed >> 15) % #receivers + 1]
+    local seed = clock.next_seed(plan)
+    local from = donors[seed % #donors + 1]
+    local to = receivers[(seed >> 15) % #receivers + 1]
     charge(plan.budget, 500)
     local is_skipped = plan.held and require("engine.held").skips_pair(plan, measure, from, to)
     if measure.is_uneven(from, to) and not measure.is_barred(from, to) and not is_skipped then

@@ -5,6 +5,7 @@
 
 local budget = require "engine.budget"
 local changes = require "engine.changes"
+local clock = require "engine.clock"
 local fleet = require "engine.fleet"
 local links = require "engine.links"
 local model = require "engine.model"
@@ -46,7 +47,10 @@ end
 ---@type fun(plan: engine.Plan, state: engine.LeaderSearch, link: engine.Link, to: engine.Member): engine.Partition?
 local function find_partition(plan, state, link, to)
   local count = #link // 2
-  local start = count > 8 and plan.seed or 0
+  local start = 0
+  if count > 8 then
+    start = clock.seed(plan)
+  end
   while link.tried < count and plan.budget.work > 0 do
     local at = (start + link.tried * links.STRIDE) % count
     local p = model.partition(plan, link[2 * at + 1], link[2 * at + 2])
@@ -160,7 +164,10 @@ end
 ---Returns the member that leads the most, and the one that would lead the fewest after a transfer to it.
 ---@type fun(plan: engine.Plan, pool: engine.Pool, is_stuck: table): engine.Member, engine.Member?
 local function find_extremes(plan, pool, is_stuck)
-  local start = plan.is_large and plan.seed or 0
+  local start = 0
+  if plan.is_large then
+    start = clock.seed(plan)
+  end
   local size = #pool
   local from = pool[1]
   local most = from.leads / from.weight

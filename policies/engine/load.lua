@@ -9,6 +9,7 @@
 
 local budget = require "engine.budget"
 local changes = require "engine.changes"
+local clock = require "engine.clock"
 local even = require "engine.even"
 local fleet = require "engine.fleet"
 local model = require "engine.model"
@@ -158,7 +159,7 @@ end
 
 ---@type fun(plan: engine.Plan, sum: engine.Sum): boolean
 local function is_balancing(plan, sum)
-  return plan.slots.moving > 0 or plan.now - plan.survey.moved_at < ACTIVE_S or sum.is_unfinished == true
+  return plan.slots.moving > 0 or clock.is_recent(plan, plan.survey.moved_at, ACTIVE_S) or sum.is_unfinished == true
 end
 
 ---@type fun(plan: engine.Plan, sum: engine.Sum, pool: engine.Pool, widening: number): engine.SumMeasure

@@ -4,12 +4,13 @@
 -- Topics and partitions are read on demand, and each read is charged to the budget.
 
 local budget = require "engine.budget"
+local clock = require "engine.clock"
 
 local model = {}
 
 ---@class engine.PlanModel
 ---@field by_id table<string, engine.Member>
----@field seed integer differs between passes, so that each search starts elsewhere
+---@field seed integer differs between passes, so that each search starts elsewhere; read it through clock.lua
 ---@field topics table<string, engine.Topic> those that have been read
 ---@field partitions table<string, table<integer, engine.Partition>> those that have been read, by topic and number
 ---@field read engine.Partition[] the same as a list
@@ -72,7 +73,7 @@ function model.start(plan)
     by_id[m.id] = m
   end
   plan.by_id = by_id
-  plan.seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34
+  clock.draw_seed(plan)
   plan.topics = {}
   plan.partitions = {}
   plan.read = {}

@@ -1,6 +1,7 @@
 --!veena 2
 -- Decides whether a repair in flight has lost its reason, because the replica that it replaces works again.
 
+local clock = require "engine.clock"
 local model = require "engine.model"
 
 local needless = {}
@@ -16,7 +17,7 @@ local function may_be_half_copied(plan, replica)
   if replica.copied then
     return replica.copied >= HALF
   end
-  return plan.cluster.leader_for_s < plan.cluster:setting("failover_after_s")
+  return clock.is_new_leader(plan, plan.cluster:setting("failover_after_s"))
 end
 
 ---Returns true if every replica but the new one works.

@@ -6,6 +6,7 @@
 
 local budget = require "engine.budget"
 local causes = require "engine.causes"
+local clock = require "engine.clock"
 local fleet = require "engine.fleet"
 local model = require "engine.model"
 local obstacles = require "engine.obstacles"
@@ -41,7 +42,8 @@ function objections.immovable(plan, p, from, need)
     return obstacles.DEGRADED
   elseif (leader.unreported or from and from.unreported) and waits_for.load_reports then
     return obstacles.UNREPORTED
-  elseif options.cooldown_s > 0 and waits_for.cooldown and plan.now - (record.moved_at or 0) < options.cooldown_s then
+  elseif options.cooldown_s > 0 and waits_for.cooldown
+    and clock.is_recent(plan, record.moved_at, options.cooldown_s) then
     return obstacles.COOLDOWN
   elseif options.max_bytes > 0 and slots.lacks_bytes(plan, p.bytes) then
     return obstacles.IN_FLIGHT

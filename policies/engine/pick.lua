@@ -3,6 +3,7 @@
 -- spreads topics without additional moves.
 
 local budget = require "engine.budget"
+local clock = require "engine.clock"
 local fleet = require "engine.fleet"
 local model = require "engine.model"
 local objections = require "engine.objections"
@@ -95,9 +96,9 @@ function pick.in_topic(plan, entry, query)
   local start = 0
   if entry.replicated then
     first = 0
-    start = (plan.seed + #plan.intents) * 0x9e3779b97f4a7c15 >> 34
+    start = (clock.seed(plan) + #plan.intents) * 0x9e3779b97f4a7c15 >> 34
   elseif query.looks then
-    start = plan.seed
+    start = clock.seed(plan)
   end
   local account = plan.budget
   local owners = entry.owners

@@ -12,6 +12,7 @@
 
 local budget = require "engine.budget"
 local causes = require "engine.causes"
+local clock = require "engine.clock"
 local constraints = require "engine.constraints"
 local disks = require "engine.disks"
 local fleet = require "engine.fleet"
@@ -48,6 +49,8 @@ local planner = {}
 ---@field protects_logs? boolean
 ---@field is_audit? boolean the run only lists the broken rules
 ---@field is_pressing? boolean repairs and drains run although no slot is free
+---@field depends_on_time? boolean a timer is running, or the seed was used; owned by clock.lua
+---@field shortcuts_settled? boolean the worklist may start the shortcuts for the items that were settled
 ---@field is_over? boolean the remaining steps do nothing
 
 ---The step that is running.
@@ -73,7 +76,7 @@ local TRANSFERS_PER_SLOT = 4 -- transfers that need as many topics to choose fro
 local TRIAL_PERIODS = 3      -- times failover_after_s; a broker that is still slow is set aside again within it
 local FILLS_MEMBERS = { load = true, replicas = true, topics = true }
 
-planner.FEW_REPLICAS = 2000 -- Up to this size, no shortcuts are taken. Their spec changes it.
+planner.FEW_REPLICAS = 2000 -- Up to this size, the searches take no shortcuts. Their spec changes it.
 
 ---Runs all steps. policies/rebalance.lua does the same in a form that users can edit.
 ---@type fun(cluster: table, params: table?, extra: engine.Extra?): engine.Intent[], string
@@ -136,7 +139,8 @@ local function demote_members_on_trial(plan)
     local last = evidence.set_aside
     if m and last.age_s and not last.lifted then
       local since_end_s = last.age_s - last.for_s
-      if since_end_s >= 0 and since_end_s < TRIAL_PERIODS * plan.cluster:setting("failover_after_s") then
+      local trial_s = TRIAL_PERIODS * plan.cluster:setting("failover_after_s")
+      if clock.is_younger(plan, since_end_s, trial_s) and since_end_s >= 0 then
         m.demoted = true
         outcome.wait(plan, "on_trial", id)
       end
@@ -148,7 +152,7 @@ end
 ---unknown sizes to unknown disks.
 ---@type fun(plan: engine.Plan)
 local function find_missing_reports(plan)
-  local is_new_leader = plan.cluster.leader_for_s < fleet.REPORT_S
+  local is_new_leader = clock.is_new_leader(plan, fleet.REPORT_S)
   local unreported = 0
   for _, m in ipairs(plan.members) do
     if m.unreported and (m.eligible or is_new_leader and m.draining and m.alive) then
@@ -183,21 +187,26 @@ local function prepare_steps(plan)
   end
 end
 
----On a small cluster, the shortcuts for a pushed `forbids` would cost more than they save.
----@type fun(plan: engine.Plan): boolean
-local function needs_shortcuts(plan)
+---On a small cluster, the shortcuts for a pushed `forbids` would cost more than they save. Only where nothing was
+---found last time do they pay much earlier, because the pass then has no other reason to read a partition.
+---@type fun(plan: engine.Plan)
+local function choose_shortcuts(plan)
   local has_rule = false
   for _, goal in ipairs(plan.rules) do
     has_rule = has_rule or goal.own_forbids ~= nil
   end
   if not has_rule then
-    return false
+    return
   end
   local replicas = 0
   for _, m in ipairs(plan.members) do
     replicas = replicas + m.singles + m.replicas
   end
-  return replicas > planner.FEW_REPLICAS
+  if replicas > planner.FEW_REPLICAS then
+    require("engine.shortcuts").start(plan)
+  elseif replicas > planner.FEW_REPLICAS / 10 then
+    plan.shortcuts_settled = true
+  end
 end
 
 ---The core audits the layout through the rebalance policy, which knows the parameters. Such a run plans nothing.
@@ -209,8 +218,8 @@ function planner.begin(cluster, params, extra)
   cluster:check_params(params or {})
   plan.is_audit = audit_part ~= nil
   local is_enabled = plan.slots.moves > 0
-  if plan.is_pushed and needs_shortcuts(plan) then
-    require("engine.shortcuts").start(plan)
+  if plan.is_pushed then
+    choose_shortcuts(plan)
   end
   disks.read(plan)
   flight.review_moves(plan)
@@ -233,11 +242,11 @@ end
 ---the search.
 ---@type fun(plan: engine.Plan): boolean
 local function has_searched_long(plan)
-  local since = math.max(plan.survey and plan.survey.moved_at or 0, plan.now - plan.cluster.leader_for_s)
+  local since = plan.survey and plan.survey.moved_at or 0
   for _, m in ipairs(plan.cluster:members()) do
     since = math.max(since, m.status_since or 0)
   end
-  return plan.now - since >= SEARCH_S
+  return not (clock.is_recent(plan, since, SEARCH_S) or clock.is_new_leader(plan, SEARCH_S))
 end
 
 ---A goal that has used up its work is still searching, unless it knows what is in its way. `allowed` and hooks can

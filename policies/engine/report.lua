@@ -330,6 +330,22 @@ local function list_obstacles(notes, words)
   return list
 end
 
+---Returns true if every later pass would end as this one has, for as long as the cluster stays the same. A user's code
+---can read the clock unseen. The worklist changes with each run, and the core has timers of its own for workers and
+---for a recovery.
+---@type fun(plan: engine.Plan, state: engine.State): boolean
+local function is_final(plan, state)
+  local is_at_rest = state == "balanced" or state == "limited" or state == "blocked"
+  local has_used_worklist = plan.batch and plan.batch.items[1]
+  if not is_at_rest or plan.depends_on_time or has_used_worklist then
+    return false
+  elseif plan.is_restoring or plan.has_held_partitions or fleet.is_of_workers(plan) then
+    return false
+  end
+  local is_built_in = not (plan.is_pushed or plan.has_allowed) and plan.cluster:overview().is_built_in
+  return is_built_in and not require("engine.clock").has_mattered(plan)
+end
+
 ---Reports the outcome to the core, and returns the reason. `unexamined` counts the partitions that the hooks have yet
 ---to be asked about.
 ---@type fun(plan: engine.Plan, unexamined: integer): string
@@ -348,7 +364,7 @@ function report.finish(plan, unexamined)
     report_held_drains(plan)
   end
   plan.cluster:outcome{ state = state, reason = reason, summary = summary, obstacles = list_obstacles(notes, words),
-    planned_by = plan.outcome.planned_by, queue = describe_queue(plan, words) }
+    planned_by = plan.outcome.planned_by, queue = describe_queue(plan, words), is_final = is_final(plan, state) }
   return reason
 end
 

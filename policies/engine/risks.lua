@@ -3,6 +3,7 @@
 -- with the fewest working replicas.
 
 local causes = require "engine.causes"
+local clock = require "engine.clock"
 local model = require "engine.model"
 
 local risks = {}
@@ -60,7 +61,7 @@ end
 
 ---@type fun(plan: engine.Plan, record: engine.Risks, ids: string[], lacking: integer, is_for_goals: boolean?)
 local function add_samples(plan, record, ids, lacking, is_for_goals)
-  for _, sample in ipairs(plan.cluster:at_risk(ids, lacking, plan.seed)) do
+  for _, sample in ipairs(clock.sample_at_risk(plan, ids, lacking)) do
     sample.is_for_goals = is_for_goals
     table.insert(find_group(record.groups, sample.working, sample.rejects_writes), sample)
   end

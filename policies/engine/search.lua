@@ -5,6 +5,7 @@
 -- the topics, and starts elsewhere in every long list.
 
 local budget = require "engine.budget"
+local clock = require "engine.clock"
 local model = require "engine.model"
 local outcome = require "engine.outcome"
 local slots = require "engine.slots"
@@ -42,8 +43,8 @@ function search.rotate(plan, list)
   local account = plan.budget
   local count = #list
   local at = 0
-  if count > 16 or plan.is_large then
-    at = plan.seed
+  if count > 16 or plan.is_large and count > 1 then
+    at = clock.seed(plan)
   end
   local stop = at + count
   return function()

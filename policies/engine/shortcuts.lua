@@ -407,12 +407,18 @@ local function wrap_forbids(plan, goal)
   end
 end
 
----Switches the shortcuts on for this decision.
+---Switches the shortcuts on, but leaves the calls for single replicas as they are.
 ---@type fun(plan: engine.Plan)
-function shortcuts.start(plan)
+function shortcuts.start_for_lists(plan)
   plan.shortcuts = { memos = {}, members = {}, someone_else = new_stand_in(plan, SEALED, {}),
     closing_work = 2 * budget.ALLOWANCE }
   plan.shortcuts.members[ANYONE] = new_stand_in(plan, SEALED, {})
+end
+
+---Switches all shortcuts on for this decision.
+---@type fun(plan: engine.Plan)
+function shortcuts.start(plan)
+  shortcuts.start_for_lists(plan)
   for _, goal in ipairs(plan.rules) do
     if goal.own_forbids then
       wrap_forbids(plan, goal)

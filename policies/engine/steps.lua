@@ -47,7 +47,7 @@ local GETTERS = {
 -- A stored policy may keep its own values under these names, which were free.
 local IS_NEW = { budget = true, outcome = true, flight = true, cause = true, groups = true, holdings = true,
   lightest = true, exposed = true, risks = true, rebuilds_first = true, rule_calls = true, held = true,
-  repairs_only = true, noisy_limit = true }
+  repairs_only = true, noisy_limit = true, depends_on_time = true, shortcuts_settled = true }
 -- The names that those fields have in the record of the slots.
 local SLOT_FIELDS = { slots = "moves", transfers = "transfers", moving = "moving", bytes = "bytes" }
 -- The fields that limit a decision, and are usually nil.

@@ -1,6 +1,7 @@
 --!veena 2
 -- Sums a reported number over each member's replicas or leaderships, and says how uneven those sums may be.
 
+local clock = require "engine.clock"
 local fleet = require "engine.fleet"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
@@ -74,7 +75,7 @@ end
 ---Returns the number of reports in the oldest averages, or 0 if there are none or must be `enough` by now.
 ---@type fun(plan: engine.Plan, metric: string, enough: integer): number
 local function count_reports(plan, metric, enough)
-  local is_new_leader = plan.cluster.leader_for_s < REPORT_S * enough
+  local is_new_leader = clock.is_new_leader(plan, REPORT_S * enough)
   if metric == "bytes" or not (is_new_leader or fleet.is_of_workers(plan)) then
     return 0
   end
@@ -95,7 +96,7 @@ function sums.is_unfinished(plan, metric)
   if reports < AVERAGED or reports >= WINDOW then
     return false
   end
-  return plan.now - plan.survey.moved_at < math.min(plan.cluster.leader_for_s, REPORT_S * reports)
+  return clock.now(plan) - plan.survey.moved_at < math.min(clock.leader_for_s(plan), REPORT_S * reports)
 end
 
 ---Returns the factor by which the tolerance is wider while the averages are young. An election restarts them, and a new

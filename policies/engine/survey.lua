@@ -1,6 +1,7 @@
 --!veena 2
 -- Reads the whole cluster: the totals that the core keeps, and slices of what is too large for one pass.
 
+local clock = require "engine.clock"
 local fleet = require "engine.fleet"
 local model = require "engine.model"
 
@@ -56,7 +57,10 @@ function survey.divide(plan, slices)
     end
   end
   plan.slices = slices
-  plan.slice = plan.seed % slices + 1
+  plan.slice = 1
+  if slices > 1 then
+    plan.slice = clock.seed(plan) % slices + 1
+  end
 end
 
 ---Returns true if one pass cannot read all partitions, and the most that any member holds.

@@ -7,6 +7,7 @@
 
 local budget = require "engine.budget"
 local changes = require "engine.changes"
+local clock = require "engine.clock"
 local links = require "engine.links"
 local model = require "engine.model"
 local outcome = require "engine.outcome"
@@ -104,7 +105,7 @@ local function choose_return(plan, state, link, to, except)
     if left == 0 or best_gain > 0 or plan.budget.work <= 0 then
       break
     end
-    local at = (plan.seed + i * links.STRIDE) % count
+    local at = (clock.seed(plan) + i * links.STRIDE) % count
     local topic = link[2 * at + 1]
     charge(plan.budget, 30)
     if topic ~= except then

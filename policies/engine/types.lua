@@ -9,7 +9,7 @@
 ---@class engine.Plan: engine.PlanGoals, engine.PlanHooks, engine.PlanFleet, engine.PlanModel, engine.PlanPass
 ---@field cluster table the cluster view
 ---@field role "place"|"plan"|"elect" placement, the rebalance or failover
----@field now number Unix seconds
+---@field now number Unix seconds; the rebalance reads it through clock.lua
 ---@field options engine.Options
 ---@field extra engine.Extra
 ---@field budget engine.Budget

@@ -5,6 +5,7 @@
 -- topic's partitions, which the rebalance and the audit share. src/control/view/worklist.h describes their states.
 
 local budget = require "engine.budget"
+local clock = require "engine.clock"
 local model = require "engine.model"
 
 local worklist = {}
@@ -147,7 +148,7 @@ end
 ---@type fun(plan: engine.Plan, batch: engine.Batch, item: engine.Item, effort: integer): integer
 local function weigh_shortcut(plan, batch, item, effort)
   local is_plenty = worklist.is_plenty(plan, batch.found)
-  if is_plenty and not batch.is_whole and plan.now - model.totals(plan).moved_at < ACTIVE_S then
+  if is_plenty and not batch.is_whole and clock.is_recent(plan, model.totals(plan).moved_at, ACTIVE_S) then
     return EXAMINED
   elseif is_plenty or item.state == "settled" or batch.found == 0 and not plan.is_audit then
     return item.count
@@ -198,6 +199,9 @@ local function examine(plan, batch)
   for _, state in ipairs(STATES) do
     if state == "settled" and not batch.is_whole then
       limit = limit // 2 -- This is the slow round, for hooks that read the time or the load.
+    end
+    if state == "settled" and plan.shortcuts_settled and queues.settled.partitions == total then
+      require("engine.shortcuts").start_for_lists(plan)
     end
     limit = limit - examine_queue(plan, batch, state, queues[state], limit)
   end

@@ -137,6 +137,9 @@ void rebalance_turn(struct passes *p)
 	if (lv->view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
 		return;
 	p->deferred_moves = 0;
+	const struct lane_host *host = p->lane.shared->host;
+	if (host->repeat_plan && host->repeat_plan(&p->lane))
+		return;
 	struct backlog_turn queue = { 0 };
 	if (!p->has_only_workers)
 		run_plan(p, NULL, &queue);

@@ -38,6 +38,8 @@ struct lane_host {
 	void (*begin_term)(struct lane *l, raft_term term);
 	void (*note_held_back)(struct lane *l, unsigned type, const struct node_blocker *by, bool falls_back);
 	void (*serve_trial)(struct passes *p); /* Serves one of `p->questions`, on the lane's open view. */
+	/* Returns true if the host knows that the rebalance would repeat an empty plan, which then does not run. */
+	bool (*repeat_plan)(struct lane *l);
 };
 
 #endif /* CONTROL_LANE_HOST_H */

@@ -260,6 +260,19 @@ void spec_open_store(lua_State *L, struct spec_cluster *c, struct spec_cluster *
 	fsm_reader_init(&c->reader, c->fsm);
 }
 
+static bool has_only_heartbeats(const struct slab *entry)
+{
+	struct entry_command command;
+	struct entry_view decoded;
+	struct err e;
+	if (entry_decode(entry->data, entry->len, &decoded, &e) != 0)
+		return false;
+	for (const uint8_t *at = NULL; entry_next(&decoded, &at, &command);)
+		if (command.type != CMD_BROKER_HEARTBEAT)
+			return false;
+	return true;
+}
+
 const struct fsm_result *spec_offer_entries(lua_State *L, struct spec_cluster *c)
 {
 	const raft_index before = fsm_applied_index(c->fsm);
@@ -268,6 +281,7 @@ const struct fsm_result *spec_offer_entries(lua_State *L, struct spec_cluster *c
 	for (size_t i = 0; i < c->entry_count; i++) {
 		struct slab *s = spec_entry_at(c, i);
 		entry_stamp_time(s, (uint64_t)(c->view.now_s * 1000));
+		c->changes += !has_only_heartbeats(s);
 		entries[i] = (struct entry){
 			.index = before + i + 1,
 			.term = 1,

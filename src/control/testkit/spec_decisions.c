@@ -180,6 +180,12 @@ static void keep_reviews(struct writing *out)
 
 /* ---- The list ---- */
 
+void spec_decisions_set_plan(struct spec_decisions *d, struct str reason, const struct view_outcome *outcome)
+{
+	d->plan_reason = arena_str(&d->arena, reason.p ? reason : STR_LIT(""));
+	d->plan_outcome = view_copy_outcome(outcome, &d->arena);
+}
+
 uint64_t spec_decisions_add(struct spec_decisions *d, const struct decision_draft *draft)
 {
 	struct writing out = { d, draft, .w.out = &out.json };
@@ -188,10 +194,8 @@ uint64_t spec_decisions_add(struct spec_decisions *d, const struct decision_draf
 		keep_reviews(&out);
 	else
 		keep_intents(&out);
-	if (draft->kind == POLICY_REBALANCE) {
-		d->plan_reason = arena_str(&d->arena, draft->reason.p ? draft->reason : STR_LIT(""));
-		d->plan_outcome = view_copy_outcome(&draft->outcome, &d->arena);
-	}
+	if (draft->kind == POLICY_REBALANCE)
+		spec_decisions_set_plan(d, draft->reason, &draft->outcome);
 	if (draft->logs.len > 0)
 		buf_put(&d->logs, draft->logs.p, draft->logs.len);
 	buf_fini(&out.json);

@@ -20,6 +20,7 @@ struct spec_decisions {
 uint64_t spec_decisions_add(struct spec_decisions *d, const struct decision_draft *draft);
 void spec_decisions_settle(struct spec_decisions *d, uint64_t number, size_t first, size_t count,
                            enum svc_intent_outcome outcome, const char *code);
+void spec_decisions_set_plan(struct spec_decisions *d, struct str reason, const struct view_outcome *outcome);
 /* Sets `intents`, `logs`, `reason` and `reasons` of the table on top of the stack. lua/spec/leader.lua describes them.
  */
 LUA_JUMPS void spec_decisions_push(lua_State *L, const struct spec_decisions *d);

@@ -74,6 +74,7 @@ struct spec_cluster {
 	bool takes_no_shortcuts;           /* Everything is read and loaded again, for comparison in a test. */
 	struct buf registrations;          /* of struct spec_registration, while it is described */
 	struct spec_leader *leader;        /* NULL until the controllers run */
+	uint64_t changes;                  /* counts the entries that were more than heartbeats of brokers */
 	int64_t ahead;                     /* of the view's index is the store's */
 };
 

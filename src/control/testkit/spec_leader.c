@@ -96,7 +96,14 @@ static bool propose(struct lane *l, const struct node_proposal *proposal)
 
 static uint64_t add_decision(struct lane *l, const struct decision_draft *draft)
 {
+	if (draft->kind == POLICY_REBALANCE)
+		spec_rest_note_plan(&leader_of(l)->rest, draft);
 	return spec_decisions_add(&leader_of(l)->decisions, draft);
+}
+
+static bool repeat_plan(struct lane *l)
+{
+	return spec_rest_repeat_plan(leader_of(l), &l->lv.view);
 }
 
 static void settle_decision(struct lane *l, uint64_t number, size_t first, size_t count,
@@ -116,6 +123,7 @@ static const struct lane_host host = {
 	.propose = propose,
 	.add_decision = add_decision,
 	.settle_decision = settle_decision,
+	.repeat_plan = repeat_plan,
 };
 
 /* The sweep places one topic at a time, as if they were created in turn. */
@@ -152,6 +160,7 @@ void spec_drop_leader(struct spec_cluster *c)
 	heartbeats_fini(&leader->heartbeats);
 	lane_shared_fini(&leader->shared);
 	spec_decisions_clear(&leader->decisions);
+	spec_rest_fini(&leader->rest);
 	buf_fini(&leader->proposals);
 	buf_fini(&leader->touched);
 	mem_free(leader);

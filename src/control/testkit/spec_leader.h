@@ -6,6 +6,7 @@
 #include "control/controllers/scheduler.h"
 #include "control/testkit/spec_decisions.h"
 #include "control/testkit/spec_internal.h"
+#include "control/testkit/spec_rest.h"
 
 struct spec_leader {
 	struct spec_cluster *cluster;
@@ -15,6 +16,7 @@ struct spec_leader {
 	struct buf proposals; /* of struct node_proposal; the cluster holds their entries */
 	uint64_t skipped_ms;  /* by which the controllers' clock is ahead of the cluster's */
 	bool has_ticked;      /* The members have acted since the last turn. */
+	struct spec_rest rest;
 
 	/* What the caller of a turn sets. */
 	struct policy_preview policies;
@@ -26,6 +28,7 @@ struct spec_leader {
 	struct spec_decisions decisions;
 	struct buf touched; /* of struct spec_place */
 	size_t applied_intents, leader_changes;
+	bool has_repeated_plan;
 };
 
 struct spec_place {

@@ -83,6 +83,7 @@ static LUA_JUMPS void read_options(lua_State *L, struct spec_leader *leader)
 	for (enum policy_kind kind = 0; kind < POLICY_KIND_COUNT; kind++)
 		leader->is_paused[kind] = has_pauses && get_flag(L, AT_OPTIONS + 1, policy_kind_name(kind));
 	leader->ignores_rules = get_flag(L, AT_OPTIONS, "ignores_rules");
+	leader->rest.is_final &= get_flag(L, AT_OPTIONS, "has_same_policies");
 	lua_getfield(L, AT_OPTIONS, "skip_s");
 	leader->skipped_ms += (uint64_t)(luaL_optnumber(L, -1, 0) * 1000);
 	lua_settop(L, AT_OPTIONS);
@@ -229,6 +230,7 @@ static LUA_JUMPS int turn(lua_State *L)
 	spec_decisions_clear(&leader->decisions);
 	buf_clear(&leader->touched);
 	leader->applied_intents = leader->leader_changes = leader->passes.deferred_moves = 0;
+	leader->has_repeated_plan = false;
 	read_policies(L, leader);
 	read_options(L, leader);
 	const bool has_looked = leader->has_ticked;
@@ -239,6 +241,7 @@ static LUA_JUMPS int turn(lua_State *L)
 	lua_createtable(L, 0, 8);
 	spec_decisions_push(L, &leader->decisions);
 	lua_set_bool(L, "has_looked", has_looked);
+	lua_set_bool(L, "is_repeated", leader->has_repeated_plan);
 	lua_set_bool(L, "has_changed", leader->applied_intents + leader->leader_changes > 0);
 	lua_set_integer(L, "leader_changes", (int64_t)leader->leader_changes);
 	lua_set_integer(L, "deferred_moves", (int64_t)leader->passes.deferred_moves);

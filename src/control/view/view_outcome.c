@@ -11,7 +11,7 @@
 #define GOALS_MAX 64
 #define TEXT_MAX 512 /* bytes */
 
-/* outcome{ state =, reason =, summary =, obstacles =, planned_by =, queue = } */
+/* outcome{ state =, reason =, summary =, obstacles =, planned_by =, queue =, is_final = } */
 static LUA_JUMPS int view_outcome(lua_State *L)
 {
 	(void)cluster_view_check(L);
@@ -105,6 +105,9 @@ struct view_outcome view_read_outcome(lua_State *L, int reason_at, struct arena 
 		read_obstacles(L, a, &out);
 		out.planned_by = read_planners(L, a);
 		out.queue = view_read_queue(L, a);
+		lua_getfield(L, -1, "is_final");
+		out.is_final = lua_toboolean(L, -1);
+		lua_pop(L, 1);
 	}
 	lua_pop(L, 1);
 	return out;
@@ -129,6 +132,7 @@ struct view_outcome view_copy_outcome(const struct view_outcome *outcome, struct
 		.obstacle_count = outcome->obstacle_count,
 		.planned_by = { names, outcome->planned_by.count },
 		.queue = move_queue_copy(outcome->queue, a),
+		.is_final = outcome->is_final,
 	};
 }
 

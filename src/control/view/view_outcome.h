@@ -28,6 +28,7 @@ struct view_outcome {
 	size_t obstacle_count;
 	struct str_list planned_by;     /* the goals that have planned changes */
 	const struct move_queue *queue; /* NULL if none was reported */
+	bool is_final;                  /* Later passes would end the same way until the cluster changes. */
 };
 
 /* Reads a text field of the table on top of the stack, as bounded and valid UTF-8. Any other value reads as empty. */

@@ -26,6 +26,7 @@ struct fsm_reports {
 	struct report **buckets;
 	size_t bucket_count, count, bytes, max_bytes, swept;
 	uint64_t topic_versions[TOPIC_VERSIONS];
+	uint64_t changes;
 	atomic_bool had_load;
 	_Atomic uint64_t first_count;
 };
@@ -82,6 +83,7 @@ static void resize(struct fsm_reports *r, size_t bucket_count)
 
 static void note_change(struct fsm_reports *r, struct fsm_report_key key)
 {
+	r->changes++;
 	if (key.kind != FSM_REPORT_PARTITION_STATS)
 		return;
 	r->topic_versions[key.subject % TOPIC_VERSIONS]++;
@@ -225,8 +227,10 @@ void fsm_reports_update(struct fsm_reports *r, struct fsm_report_key key, size_t
 	struct report *e = *find(r, key);
 	if (!e && len > 0)
 		e = insert(r, key, NULL, len, 0);
-	if (e)
+	if (e) {
 		fn(e->value, arg);
+		r->changes++;
+	}
 	pthread_mutex_unlock(&r->lock);
 }
 
@@ -243,6 +247,16 @@ int64_t fsm_reports_get(struct fsm_reports *r, struct fsm_report_key key, void *
 	}
 	pthread_mutex_unlock(&r->lock);
 	return age_ms;
+}
+
+uint64_t fsm_reports_count_changes(struct fsm_reports *r)
+{
+	if (!r)
+		return 0;
+	pthread_mutex_lock(&r->lock);
+	const uint64_t changes = r->changes;
+	pthread_mutex_unlock(&r->lock);
+	return changes;
 }
 
 uint64_t fsm_reports_topic_version(struct fsm_reports *r, uint64_t topic_key)

@@ -75,6 +75,8 @@ int64_t fsm_reports_get(struct fsm_reports *r, struct fsm_report_key key, void *
 uint64_t fsm_reports_topic_version(struct fsm_reports *r, uint64_t topic_key);
 /* How many times a partition without statistics has got some. `r` may be NULL. */
 uint64_t fsm_reports_count_first(struct fsm_reports *r);
+/* Returns a number that changes whenever any value does. Expiry need not change it. `r` may be NULL. */
+uint64_t fsm_reports_count_changes(struct fsm_reports *r);
 bool fsm_reports_ever_had_load(struct fsm_reports *r); /* of any partition; `r` may be NULL */
 
 /* ---- move progress ---- */

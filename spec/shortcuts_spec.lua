@@ -144,8 +144,11 @@ local function observe(few_replicas, source, description)
   return seen
 end
 
+-- Under a limit of 60, these clusters take the shortcuts only for a worklist that is settled.
 local function compare(source, description)
-  assert.same(observe("math.huge", source, description), observe("0", source, description), source)
+  local expected = observe("math.huge", source, description)
+  assert.same(expected, observe("0", source, description), source)
+  assert.same(expected, observe("60", source, description), source)
 end
 
 -- Logs the members that the shortcuts call closed, and fails if the hook itself permits any move to one of them.

@@ -6,7 +6,7 @@ local json = require "veena.json"
 
 local selector = {}
 
----@alias selector.Term { field: string, key: string, value: string }
+---@alias selector.Term { field: string?, key: string, value: string }
 
 -- A comma starts a new filter only before KEY=, since a value may contain commas.
 ---@param given string|table|nil
@@ -35,6 +35,15 @@ function selector.extract(query, name)
   local terms = selector.parse(query[name], name)
   local first = table.remove(terms, 1)
   query[name] = first and first.key .. "=" .. first.value
+  -- The API has no filter for these columns of the members.
+  if name == "tag" and query.site then
+    table.insert(terms, { key = "site", value = query.site })
+    query.site = nil
+  end
+  if name == "tag" and query.state then
+    table.insert(terms, { field = "condition", key = "state", value = query.state })
+    query.state = nil
+  end
   return terms
 end
 
@@ -46,7 +55,11 @@ function selector.filter(records, terms)
   for _, record in ipairs(records) do
     local matches = true
     for _, term in ipairs(terms) do
-      matches = matches and (record[term.field] or {})[term.key] == term.value
+      local fields = record
+      if term.field then
+        fields = record[term.field] or {}
+      end
+      matches = matches and fields[term.key] == term.value
     end
     kept[#kept + 1] = matches and record or nil
   end

@@ -42,23 +42,38 @@ function log_pages.read(c, query, limit, passes)
   return table.move(entries, first, math.min(first + limit - 1, #entries), 1, {})
 end
 
--- The index that --since means: a number is one, and a duration is the age of the oldest entry to show.
----@param c table the client
+---Reads the option --since, which is a log index or a duration.
 ---@param command string for the error message
 ---@param text string?
----@return integer?
-function log_pages.index_since(c, command, text)
+---@return integer? index
+---@return number? start_ms the Unix time at which the duration began
+function log_pages.read_since(command, text)
   if not text then
-    return nil
+    return nil, nil
   end
-  local index, age_ms = options.integer("since", text), options.integer("ms", text)
+  local index = options.integer("since", text)
   if index then
-    return index
-  elseif not age_ms then
+    return index, nil
+  end
+  local age_ms = options.integer("ms", text)
+  if not age_ms then
     client.fail(EXIT.USAGE, ("%s: invalid --since %q; expected an index, or a duration such as 1h")
       :format(command, text))
   end
-  local start_ms, last = term.now() * 1000 - age_ms, 0
+  return nil, term.now() * 1000 - age_ms
+end
+
+---Returns the index that --since means. A duration is the age of the oldest entry to show.
+---@param c table the client
+---@param command string
+---@param text string?
+---@return integer?
+function log_pages.index_since(c, command, text)
+  local index, start_ms = log_pages.read_since(command, text)
+  if not start_ms then
+    return index
+  end
+  local last = 0
   local first = log_pages.read(c, {}, math.maxinteger, function(entry)
     last = entry.index
     return (entry.time_ms or 0) >= start_ms

@@ -209,20 +209,24 @@ return function(verb, kit)
   local function patch(c, call, body, done)
     local id = call.args[1]
     ask(c, call, "PATCH", path_of(id), body, nil, function()
-      print(done:format(id))
+      print(done:format(id, id))
     end)
   end
 
   verb{
     name = "members list",
     alias = "members",
-    options = { { name = "tag", kind = "list", help = "Filter by tags, K=V,K=V; all must match" } },
+    options = {
+      { name = "tag", kind = "list", help = "Filter by tags, K=V,K=V; all must match" },
+      { name = "site", kind = "text", help = "Filter by the column SITE" },
+      { name = "state", kind = "text", help = "Filter by the column STATE, such as down" },
+    },
     show = show_members,
     show_in_order = function(members) show_members(members, true) end,
     about = "List servers and brokers",
     example = "veena members",
     run = function(c, call)
-      local query = { tag = call.options.tag }
+      local query = { tag = call.options.tag, site = call.options.site, state = call.options.state }
       local terms = selector.extract(query, "tag")
       local body, answer = c:call("GET", client.path(MEMBERS, query))
       answer.body = selector.filter_page(body, answer.body, "members", terms)
@@ -264,7 +268,11 @@ return function(verb, kit)
     about = "Stop giving a member partitions and leaderships",
     example = "veena members cordon b7",
     run = function(c, call)
-      patch(c, call, { placeable = false }, "cordoned %s; undo with `veena members uncordon`")
+      local done = "cordoned %s; undo with `veena members uncordon`" -- Scripts may compare this line.
+      if output.is_for_terminal() then
+        done = "cordoned %s; undo with `veena members uncordon %s`"
+      end
+      patch(c, call, { placeable = false }, done)
     end,
   }
 

@@ -4,6 +4,7 @@
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local http = require "veena.http"
+local json = require "veena.json"
 local output = require "veena.output"
 local rollback = require "veena.commands.policy_rollback"
 local stored = require "veena.policy.stored"
@@ -251,9 +252,20 @@ return function(verb)
         return
       end
       local o = call.options
-      local since = require("veena.commands.log_pages").index_since(c, "decisions", o.since)
-      get(c, call, client.path("/v1/decisions", { kind = o.kind, topic = o.topic, partition = o.partition,
-        member = o.member, since = since, limit = o.limit }), show_decisions)
+      local since, start_ms = require("veena.commands.log_pages").read_since("decisions", o.since)
+      local body, answer = c:call("GET", client.path("/v1/decisions", { kind = o.kind, topic = o.topic,
+        partition = o.partition, member = o.member, since = since, limit = o.limit }))
+      if start_ms then -- Only an admin may look the time up in the log.
+        local recent = json.array{}
+        for _, decision in ipairs(body.decisions) do
+          if decision.at >= start_ms // 1000 then
+            table.insert(recent, decision)
+          end
+        end
+        body.decisions = recent
+        answer.body = json.encode(body) .. "\n"
+      end
+      output.answer(call, body, answer, show_decisions)
     end,
   }
 

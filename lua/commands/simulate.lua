@@ -407,6 +407,7 @@ return {
   run_policies = run,
 
   name = "simulate",
+  rows = "moves",
   args = { "[DIR|FILE...]" },
   options = {
     { name = "from", kind = "text", help = "Read the fleet from a dump, or from Kafka's list of partitions" },

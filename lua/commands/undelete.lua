@@ -207,7 +207,7 @@ local function plan_undelete(c, call, report, entries)
   if adoption then
     warn_of_missing_logs(adoption, body, entries)
   elseif plan.steps and plan.steps[1] and not has_guesses(report) then
-    warn("%s keeps its settings, which differ from those in %s; `veena load --topic %s` applies a dump, and "
+    warn("%s keeps its settings, which differ from those in %s; `veena load DUMP --topic %s` applies a dump, and "
       .. "`veena dump --backup` makes one from a backup", name, file, name)
     plan.steps = nil
   end

@@ -137,7 +137,7 @@ watch.command = {
   args = { "[DOMAIN...]" },
   options = {
     { name = "initial", kind = "flag", help = "Print the current state first" },
-    { name = "since", kind = "text", help = "Start after this index, or this long ago (1m)" },
+    { name = "since", kind = "text", help = "Start after this index, or, for an admin, this long ago (1m)" },
     { name = "topic", kind = "text", help = "Watch only this topic and its partitions" },
     { name = "prefix", kind = "text", help = "Filter by key prefix" },
     { name = "member", kind = "text", is_member = true, help = "Filter assignments by member" },

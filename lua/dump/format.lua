@@ -192,7 +192,7 @@ local function read_source(entry, path)
   local directory = not entry.file:find("^/") and path:match("^.*/") or ""
   local ok, result = pcall(files.read_policy, directory .. entry.file)
   if not ok then
-    return result.message
+    return (result --[[@as { message: string }]]).message
   end
   entry.source, entry.file = result, nil
   return nil

@@ -29,22 +29,31 @@ local function items_of(list)
   return items
 end
 
----A record stands for its name, and `12 / 2` for 6.
+---A record stands for its name. Where a number is expected, `12 / 2` stands for 6; in a key, it stays "6.0".
 ---@param value any
+---@param is_number boolean?
 ---@return string
-local function to_word(value)
-  return rows.name_of(value) or tostring(math.type(value) == "float" and math.tointeger(value) or value)
+local function to_word(value, is_number)
+  if is_number and math.type(value) == "float" then
+    return tostring(math.tointeger(value) or value)
+  end
+  return rows.name_of(value) or tostring(value)
 end
 
----A command that takes NAME=VALUE words takes them as a table too. A misspelled option must not become a label.
+---A command that takes NAME=VALUE words takes a table in their place. A misspelled option must not become a label, so
+---a label cannot be a boolean.
 ---@param verb table
+---@param position integer of the table among the arguments
 ---@param name string
+---@param value any
 ---@return boolean
-local function is_pair(verb, name)
-  local last = verb.args and verb.args[#verb.args] or ""
+local function is_pair(verb, position, name, value)
+  local placeholder = verb.args and position == #verb.args and verb.args[position] or ""
   local option = "--" .. name:gsub("_", "-")
-  local is_option = options.find(verb.options, option) or options.find(options.GLOBAL, option)
-  return last:find("=", 1, true) ~= nil and not is_option and not name:lower():find("^dry[-_]?run$")
+  if options.find(verb.options, option) or options.find(options.GLOBAL, option) then
+    return false
+  end
+  return placeholder:find("NAME=VALUE", 1, true) ~= nil or placeholder:find("^K=V") ~= nil and type(value) ~= "boolean"
 end
 
 ---Returns the words for a table of pairs. Labels are one JSON object, since their values may contain commas.
@@ -60,7 +69,7 @@ local function write_pairs(verb, fields)
     elseif type(value) == "table" and not rows.name_of(value) then
       table.insert(words, name .. "=" .. json.encode(value))
     else
-      fields[name] = to_word(value)
+      fields[name] = to_word(value, true)
       table.insert(words, name .. "=" .. fields[name])
     end
   end
@@ -99,7 +108,7 @@ local function add_option(words, verb, name, value)
   end
   for _, each in ipairs(values) do
     local is_json = type(each) == "table" and not rows.name_of(each)
-    table.insert(words, ("--%s=%s"):format(name, is_json and json.encode(each) or to_word(each)))
+    table.insert(words, ("--%s=%s"):format(name, is_json and json.encode(each) or to_word(each, kind == "integer")))
   end
 end
 
@@ -116,7 +125,7 @@ function arguments.read(verb, global, ...)
     if placeholder and not placeholder:find("...", 1, true) and not tostring(value):find("^%-%-") then
       arguments.refuse(verb, ("%s is nil, but another argument follows it"):format(placeholder:match("[^[%]]+")))
     end
-    table.insert(words, to_word(value))
+    table.insert(words, to_word(value, (verb.args and verb.args[#words + 1] or ""):find("VERSION") ~= nil))
   end
   for i = 1, given.n do
     local value = given[i]
@@ -124,7 +133,7 @@ function arguments.read(verb, global, ...)
       gap = gap or #words + 1
     elseif type(value) == "table" and not rows.name_of(value) then
       for name, option in pairs(value) do
-        if type(name) == "string" and is_pair(verb, name) then
+        if type(name) == "string" and is_pair(verb, i, name, option) then
           fields[name] = option
         elseif type(name) ~= "number" then
           add_option(named, verb, tostring(name), option)
@@ -136,6 +145,9 @@ function arguments.read(verb, global, ...)
     else
       add_word(value)
     end
+  end
+  if next(fields) and #words >= #verb.args then
+    arguments.refuse(verb, "give the pairs as words or as a table, not both")
   end
   for _, word in ipairs(next(fields) and write_pairs(verb, fields) or {}) do
     add_word(word)

@@ -60,6 +60,21 @@ local function must_stop(call, status)
   return has_failed and (not call.value or call.options.wait == true or call.options.strict == true)
 end
 
+---@param session table
+---@param verb table
+---@param ... any the arguments of a call
+local function check_for_empty_results(session, verb, ...)
+  for i = 1, select("#", ...) do
+    if rows.is_empty_result((select(i, ...))) then
+      local problem = ("argument %d is an empty list, which counts as no argument"):format(i)
+      if session.is_at_prompt then
+        arguments.refuse(verb, problem)
+      end
+      terminal.complain(("warning: %s: %s"):format(verb.name, problem))
+    end
+  end
+end
+
 local function verb_function(session, verb)
   return setmetatable({
     verb = verb, shown = function_name(verb), about = verb.about,
@@ -67,6 +82,7 @@ local function verb_function(session, verb)
       if verb.raw then
         client.fail(EXIT.USAGE, ("%s is not available in Lua; run `veena %s`"):format(verb.name, verb.name))
       end
+      check_for_empty_results(session, verb, ...)
       local call = arguments.read(verb, session.global, ...)
       call.switch_context = session.switch_context
       local status = command.call(verb, session.client, call)

@@ -6,7 +6,6 @@ local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local command = require "veena.command"
 local desired = require "veena.commands.desired_state"
-local formats = require "veena.formats"
 local http = require "veena.http"
 local json = require "veena.json"
 local options = require "veena.options"
@@ -100,7 +99,7 @@ end
 local function new_record(record, plural, display, functions)
   local methods = {}
   local self = setmetatable({ record = record, plural = plural, methods = methods, display = display }, Record)
-  rows.set_name(self, formats.name_of(record, record))
+  rows.mark_record(self)
   functions = functions or {}
   function functions.call(name, ...)
     if not functions[name] then
@@ -211,9 +210,11 @@ function records.first_items(value)
 end
 
 local function new_list(c, path, query, make)
-  local terms = selector.extract(query, query.tag and "tag" or "label")
-  return setmetatable({ client = c, path = path, query = query, terms = terms, plural = path:match("%a+$"),
+  local terms = selector.extract(query, (query.tag or path:find("members$")) and "tag" or "label")
+  local list = setmetatable({ client = c, path = path, query = query, terms = terms, plural = path:match("%a+$"),
     make = make, items = {} }, List)
+  rows.mark_list(list)
+  return list
 end
 
 local function show_fields(record)

@@ -4,23 +4,37 @@ local formats = require "veena.formats"
 
 local rows = {}
 
--- The word that `-o name` prints for each record that a command has returned.
-local names = setmetatable({}, { __mode = "k" })
+-- For each record that a command has returned, the response that it came in.
+local responses = setmetatable({}, { __mode = "k" })
+local is_result = setmetatable({}, { __mode = "k" })
 
 ---@param record table
----@param name any
-function rows.set_name(record, name)
-  names[record] = name
+---@param response? table
+function rows.mark_record(record, response)
+  responses[record] = response or record
 end
 
----Returns the word that a record stands for, or nil for any other value.
+---@param list table
+function rows.mark_list(list)
+  is_result[list] = true
+end
+
+---Returns the word that `-o name` prints for a record as it is now, or nil for any other value.
 ---@param value any
 ---@return string?
 function rows.name_of(value)
-  if type(value) == "table" and names[value] ~= nil then
-    return tostring(names[value])
+  local name = type(value) == "table" and responses[value] and formats.name_of(value, responses[value])
+  if name then
+    return tostring(name)
   end
   return nil
+end
+
+---An empty list as an argument is no argument at all, and so selects everything.
+---@param value any
+---@return boolean
+function rows.is_empty_result(value)
+  return type(value) == "table" and is_result[value] == true and value[1] == nil
 end
 
 ---A response wraps its list in an object. Its fields and its JSON stay, and `ipairs` and `#` see the list.
@@ -64,9 +78,12 @@ end
 function rows.mark(verb, result, is_read)
   if type(result) ~= "table" then
     return
-  elseif verb.names == "one" or verb.names and result.id then
-    rows.set_name(result, formats.name_of(result, result))
+  elseif verb.names == "one" or result.id or result.partition or result.name and not is_read then
+    rows.mark_record(result)
     return
+  end
+  if verb.names == "many" then
+    rows.mark_list(result)
   end
   local list = result
   if not result[1] then
@@ -74,7 +91,7 @@ function rows.mark(verb, result, is_read)
   end
   for _, record in ipairs(list) do
     if type(record) == "table" then
-      rows.set_name(record, formats.name_of(record, result))
+      rows.mark_record(record, result)
     end
   end
   if list[1] and list ~= result then

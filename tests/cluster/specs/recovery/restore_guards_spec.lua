@@ -381,7 +381,7 @@ describe("veena topics undelete", function()
 			undelete(site, "t", logs)
 			assert.matches("exit=0", undelete(site, "t --from dump", logs))
 			assert.equal(9 * 86400000, site.node:get("/v1/topics/t", 200).json.retention_ms)
-			assert.matches("veena load %-%-topic live", undelete(site, "live --from dump", logs))
+			assert.matches("veena load DUMP %-%-topic live", undelete(site, "live --from dump", logs))
 			assert.equal(90 * 86400000, site.node:get("/v1/topics/live", 200).json.retention_ms)
 		end)
 

@@ -26,6 +26,7 @@ local load = {}
 
 local ACTIVE_S = 30   -- A policy keeps no state, so a move this recent stands for "balancing has started".
 local CANDIDATES = 48 -- partitions of each member to combine for a further metric; a third of that in a large cluster
+local TINY_MARGIN = 1.5 -- At rest, a partition with noisy reports must be this many times the least that helps.
 
 -- The goals that keep a margin against noise.
 local IS_LATER_BALANCE = { load = true, replicas = true, topics = true }
@@ -87,6 +88,10 @@ local function pick_by_load(plan, measure, query, margin)
   function query.fits(p)
     local fits = pick.is_in_range(range, value_of(p))
     any_fits = any_fits or fits
+    -- A partition that was just too tiny would otherwise end a rest as soon as its average drifts up.
+    if fits and value_of(p) < TINY_MARGIN * least and measure.may_drift(p) then
+      return false
+    end
     return fits
   end
   local p = pick.by_topic(plan, query)
@@ -175,11 +180,12 @@ local function new_replica_measure(plan, sum, pool, widening)
   local function least_gap()
     return tolerance * widening * (is_balancing(plan, sum) and 0.5 or 1)
   end
+  function measure.may_drift(p) return noise.affects(sum, p) and not is_balancing(plan, sum) end
   ---A rest ends only with a change between two members that clearly differ. That also rules out the close pairs that
   ---exchanges.lua tries beside a member that cannot be helped.
   ---@type fun(p: engine.Partition, from: engine.Member, to: engine.Member): boolean
   local function may_be_drift(p, from, to)
-    if not noise.affects(sum, p) or is_balancing(plan, sum) then
+    if not measure.may_drift(p) then
       return false
     end
     local gap = from[field] / from[scale] - to[field] / to[scale]

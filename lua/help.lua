@@ -310,7 +310,8 @@ local function print_group(name)
     print_beside(("veena %s%s  "):format(with_args(verb), (" "):rep(width - #with_args(verb))), verb.about)
   end
   if group[1] then
-    print(("\nEach has its own help, with options and an example, as in `veena help %s`."):format(group[1].name))
+    print()
+    print_beside("", ("Each has its own help, as in `veena help %s`."):format(group[1].name))
   end
   return group[1] ~= nil
 end

@@ -61,7 +61,7 @@ describe("workers", function()
 			sh:ok(("veena simulate --%s disk=hdd"):format(event), hdd.id .. " " .. text)
 		end
 		assert.not_matches("draining", sh:ok("veena simulate --fail disk=hdd --fail disk=ssd"))
-		sh:exits(1, "veena simulate --fail hdd", "did you mean " .. hdd.id)
+		assert.equal(sh:ok("veena simulate --fail " .. hdd.id), sh:ok("veena simulate --fail hdd"))
 
 		sh:write("layout.lua", SSD_ONLY)
 		sh:ok("veena simulate layout.lua --drain disk=ssd --style terminal", "converged: blocked: ")

@@ -50,6 +50,9 @@ local function one_document(text, is_list, has_failed)
 end
 
 -- The word by which other commands refer to the record.
+---@param record table
+---@param page table the response that has the record
+---@return string|integer|nil
 function formats.name_of(record, page)
   local topic = record.topic or page.topic
   if topic and record.partition then

@@ -4,11 +4,11 @@ local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local http = require "veena.http"
 local json = require "veena.json"
+local selectors = require "veena.spec.selectors"
 
 local worker_names = {}
 
 local MEMBERS = "/v1/cluster/members"
-local SUFFIX = "%-" .. ("%x"):rep(12) .. "$"
 
 ---A removed member keeps its id. A broker and a worker often share a host's name, and a repeated `decommission` of the
 ---broker must not reach the worker.
@@ -29,13 +29,13 @@ end
 ---@param word string
 ---@return string
 function worker_names.resolve(c, word)
-  if word:find(SUFFIX) or not is_unknown_id(c, word) then
+  if selectors.worker_name(word) or not is_unknown_id(c, word) then
     return word
   end
   local list = client.try(c.call, c, "GET", MEMBERS) or { members = {} }
   local ids = {}
   for _, member in ipairs(list.members) do
-    if member.kind == "worker" and member.id:gsub(SUFFIX, "") == word then
+    if member.kind == "worker" and selectors.worker_name(member.id) == word then
       table.insert(ids, member.id)
     end
   end

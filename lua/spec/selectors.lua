@@ -2,7 +2,14 @@
 
 local selectors = {}
 
-local WORKER_SUFFIX = "%-" .. ("%x"):rep(12) .. "$"
+local WORKER_ID = "^(.+)%-" .. ("%x"):rep(12) .. "$"
+
+---Returns the name in a worker's id, or nil for any other word.
+---@param id string
+---@return string?
+function selectors.worker_name(id)
+  return id:match(WORKER_ID)
+end
 
 ---Returns a member's tag, or else its label of that name. The policies read a member's site in the same way.
 ---@param member table
@@ -37,7 +44,7 @@ function selectors.resolve_name(selector, clusters)
       return selector
     end
     for _, m in ipairs(c:members()) do
-      local is_named = m.kind == "worker" and m.id:gsub(WORKER_SUFFIX, "") == selector
+      local is_named = m.kind == "worker" and selectors.worker_name(m.id) == selector
       if is_named and not ids[m.id] then
         ids[m.id] = true
         table.insert(ids, m.id)

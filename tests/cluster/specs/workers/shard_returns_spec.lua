@@ -154,18 +154,17 @@ describe("shards", function()
 	end)
 
 	harness.case("stay off a machine that breaks after a shared outage #extended", CLUSTER, function(c)
-		local node, fleet, workers = start(c, 12)
+		local node, fleet, workers, before = start(c, 12)
 		fleet:wait("all are ready", function() return workers.w1.ready and workers.w2.ready and workers.w3.ready end)
-		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
 		for _, worker in pairs(workers) do worker:report("failed", nil, "the database is down") end
 		for _, worker in pairs(workers) do
 			for key in pairs(worker.running) do worker:release(key, "the database is down") end
 		end
-		fleet:wait("all shards run again, and some on w3", function()
-			return #workers.w1.shards + #workers.w2.shards + #workers.w3.shards == 12 and workers.w3.shards[1]
-		end)
+		fleet:wait("even", 12)
 		local ended_ms = harness.proc.now_ms()
 		fleet:wait("the outage is 30 s ago", function() return harness.proc.now_ms() > ended_ms + 32000 end)
+		await_layout(node, fleet, before)
+		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
 		assert_not_refilled(fleet, workers)
 	end)
 

@@ -12,9 +12,9 @@ local budget = {}
 ---@field spent number the work of the earlier allowances
 ---@field refunded number the work of successful searches, which was given back
 
-local ALLOWANCE = 3000000   -- for one step of a rebalance, or for one placement
-local PASS_LIMIT = 32000000 -- After this, the remaining goals wait for the next pass.
-local REFUND_LIMIT = 8e6
+local ALLOWANCE <const> = 3000000   -- for one step of a rebalance, or for one placement
+local PASS_LIMIT <const> = 32000000 -- After this, the remaining goals wait for the next pass.
+local REFUND_LIMIT <const> = 8e6
 
 budget.ALLOWANCE = ALLOWANCE
 -- An ordered search stops here, and leaves the second half of its allowance to a random one.

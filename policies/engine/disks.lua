@@ -27,9 +27,9 @@ local disks = {}
 ---@field untracked number the incoming moves whose progress is unknown
 ---@field shift number undoes the survey, which counts a move at its target
 
-local MARGIN = 0.05    -- Balancing stays this far below max_disk, so that growth does not move a partition back.
-local HEADROOM = 0.005 -- Every move leaves this much for growth since the last report and during the copy.
-local LATE_S = 195     -- For this long after a move, the current report may have been measured before it.
+local MARGIN <const> = 0.05    -- Balancing stays this far below max_disk, so that growth moves no partition back.
+local HEADROOM <const> = 0.005 -- Every move leaves this much for growth since the last report and during the copy.
+local LATE_S <const> = 195     -- For this long after a move, the current report may have been measured before it.
 local NO_LEDGER = { arrived = 0, doubtful = 0, freeing = 0, grown = 0, capacity = 0, bytes = 0, reports = 0 }
 local NO_TRAFFIC = { incoming = 0, copied = 0, untracked = 0, shift = 0 }
 

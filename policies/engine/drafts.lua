@@ -28,8 +28,8 @@ local drafts = {}
 ---@field members engine.Member[]
 ---@field less fun(a: engine.Member, b: engine.Member): boolean
 
-local CHOICES = 12 -- equally good targets to compare for each replica
-local BESIDE = 1e6 -- the score of a target that holds the partition's parent or child
+local CHOICES <const> = 12 -- equally good targets to compare for each replica
+local BESIDE <const> = 1e6 -- the score of a target that holds the partition's parent or child
 
 local charge = budget.charge
 

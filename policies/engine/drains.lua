@@ -23,8 +23,8 @@ local drains = {}
 ---@field is_waiting table<engine.Member, boolean> the drains that have reported a wait
 ---@field allows_fewer table<engine.Member, boolean> as far as it has been read
 
-local FAR = 200            -- A drain with this many replicas to go needs no drafts beyond the free slots.
-local MAINTENANCE_S = 3600 -- A drain waits for a member until its maintenance has lasted this long.
+local FAR <const> = 200            -- A drain with this many replicas to go needs no drafts beyond the free slots.
+local MAINTENANCE_S <const> = 3600 -- A drain waits for a member until its maintenance has lasted this long.
 
 -- ---- targets that are absent for a moment ----
 

@@ -11,7 +11,6 @@ local budget = require "engine.budget"
 local changes = require "engine.changes"
 local clock = require "engine.clock"
 local even = require "engine.even"
-local fleet = require "engine.fleet"
 local model = require "engine.model"
 local noise = require "engine.noise"
 local objections = require "engine.objections"
@@ -26,7 +25,7 @@ local load = {}
 
 local ACTIVE_S = 30   -- A policy keeps no state, so a move this recent stands for "balancing has started".
 local CANDIDATES = 48 -- partitions of each member to combine for a further metric; a third of that in a large cluster
-local TINY_MARGIN = 1.5 -- At rest, a partition with noisy reports must be this many times the least that helps.
+local TINY_MARGIN <const> = 1.5 -- At rest, a noisy partition must be this many times the least that helps.
 
 -- The goals that keep a margin against noise.
 local IS_LATER_BALANCE = { load = true, replicas = true, topics = true }
@@ -167,6 +166,16 @@ local function is_balancing(plan, sum)
   return plan.slots.moving > 0 or clock.is_recent(plan, plan.survey.moved_at, ACTIVE_S) or sum.is_unfinished == true
 end
 
+---Only the loads of workers can be in doubt.
+---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member, least_gap: number): boolean
+local function has_doubt(plan, sum, from, to, least_gap)
+  if not require("engine.fleet").is_of_workers(plan) then
+    return false
+  end
+  sum.doubts = sum.doubts or require("engine.doubts").new(plan, sum)
+  return sum.doubts(from, to, least_gap)
+end
+
 ---@type fun(plan: engine.Plan, sum: engine.Sum, pool: engine.Pool, widening: number): engine.SumMeasure
 local function new_replica_measure(plan, sum, pool, widening)
   local measure = new_measure(plan, sum, pool)
@@ -191,12 +200,11 @@ local function new_replica_measure(plan, sum, pool, widening)
     local gap = from[field] / from[scale] - to[field] / to[scale]
     return gap <= least_gap() + noise.find_gap_margin(plan, sum, from, to, false)
   end
-  local has_doubt = fleet.is_of_workers(plan) and require("engine.doubts").new(plan, sum)
   function measure.is_active() return is_balancing(plan, sum) end
   function measure.is_uneven(from, to) return from[field] / from[scale] - to[field] / to[scale] > least_gap() end
   function measure.is_barred(from, to) return plan.keeps_sites and from.singles == 0 and from.barred[to.site] end
   function measure.pick(query)
-    if has_doubt and has_doubt(query.from, query.to, least_gap()) then
+    if has_doubt(plan, sum, query.from, query.to, least_gap()) then
       return nil
     end
     local p = pick_by_load(plan, measure, query, least_gap() - tolerance / 2)
@@ -208,7 +216,7 @@ local function new_replica_measure(plan, sum, pool, widening)
   function measure.threshold() return sum.is_secondary and least_gap() or tolerance end
   function measure.list(from, to) return list_movable(plan, from, to, candidates) end
   function measure.apply(from, to, exchange)
-    if may_be_drift(exchange.p, from, to) or has_doubt and has_doubt(from, to, least_gap() / 2) then
+    if may_be_drift(exchange.p, from, to) or has_doubt(plan, sum, from, to, least_gap() / 2) then
       return obstacles.SIZES
     end
     local move = { p = exchange.p, from = from, to = to, reason = measure.describe(from, to) }

@@ -52,8 +52,8 @@ local model = {}
 
 model.FAILED_COST = 1e300 -- stands in for the result of a hook that has failed; see errors.lua
 
-local READ_WORK = 500
-local DEAD_S = 120 -- how long a move waits for a dead source or target
+local READ_WORK <const> = 500
+local DEAD_S <const> = 120 -- how long a move waits for a dead source or target
 
 local charge = budget.charge
 

@@ -44,7 +44,7 @@ local needs = {}
 
 needs.LOOKAHEAD = 24 -- drafts beyond the free slots
 
-local SAMPLE = 300 -- replicas to check in the dry run of a drain that has over three times as many
+local SAMPLE <const> = 300 -- replicas to check in the dry run of a drain that has over three times as many
 
 ---@type fun(p: engine.Partition, from: engine.Member?, cause: engine.Cause, reason: string): engine.Need
 function needs.new(p, from, cause, reason)

@@ -16,8 +16,8 @@ local objections = {}
 
 objections.DISK_FULL = 0.98 -- Not even a repair fills a disk beyond this fraction.
 
-local CHECK_WORK = 120
-local ALLOWED_WORK = 400
+local CHECK_WORK <const> = 120
+local ALLOWED_WORK <const> = 400
 
 local charge = budget.charge
 

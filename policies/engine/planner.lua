@@ -71,9 +71,9 @@ local planner = {}
 ---@field noisy_limit? engine.Limit that of the first goal for a load that has seen its reports vary
 ---@field is_resting? boolean the goal for the load has found no recent move
 
-local SEARCH_S = 180         -- how long passes may find no permitted move before the reason stops saying so
-local TRANSFERS_PER_SLOT = 4 -- transfers that need as many topics to choose from as one move
-local TRIAL_PERIODS = 3      -- times failover_after_s; a broker that is still slow is set aside again within it
+local SEARCH_S <const> = 180         -- how long passes may find no permitted move before the reason stops saying so
+local TRANSFERS_PER_SLOT <const> = 4 -- transfers that need as many topics to choose from as one move
+local TRIAL_PERIODS <const> = 3      -- times failover_after_s; a broker that is still slow is set aside again within it
 local FILLS_MEMBERS = { load = true, replicas = true, topics = true }
 
 planner.FEW_REPLICAS = 2000 -- Up to this size, the searches take no shortcuts. Their spec changes it.

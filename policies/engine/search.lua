@@ -12,7 +12,7 @@ local slots = require "engine.slots"
 
 local search = {}
 
-local FRUITFUL = 10 -- changes from one slice
+local FRUITFUL <const> = 10 -- changes from one slice
 
 ---Returns true while the current step has a free slot and work left.
 ---@type fun(plan: engine.Plan): boolean

@@ -17,6 +17,7 @@ local sums = {}
 ---@field is_secondary? boolean it is not the sum of `metric` over the replicas, which the survey has
 ---@field is_unfinished? boolean see sums.is_unfinished
 ---@field squares table<engine.Member, number> see noise.lua
+---@field doubts? fun(from: engine.Member, to: engine.Member, least_gap: number): boolean see doubts.lua
 ---@field summaries table<table, engine.Summary> by pool
 
 ---@class engine.Summary

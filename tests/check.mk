@@ -80,14 +80,20 @@ tools_line = busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(filter
 # This tests a linter, so it runs with the linters.
 LINTER_SPEC := tests/lint/lint_spec.lua
 
+# The policy specs take too long under AddressSanitizer for one program.
+# $1 a name, $2 the range of the files' first letters, $3 options of busted
+asan_spec_line = busted 900 policies-asan/$1 LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(call LUA_PATHS,asan) \
+	$(BUSTED) --filter-out=checker --exclude-pattern=^rest_spec '--exclude-pattern=^[^$2]' $3 $(SPECS)
+
 # $1 options of busted for the policy specs under AddressSanitizer. `nice` leaves the CPU to any clusters beside them.
 define plan_analysis
 $(foreach t,$(filter-out lint-cppcheck,$(LINTS)) lint-go,exit 1800 lint/$(t:lint-%=%) nice $(MAKE) -k B=$(B) $t$(newline))
 busted 300 lint/spec $(call LUA_PATHS,release) nice $(BUSTED) $(LINTER_SPEC)
 exit 60 lint/edge-cases $(LUA) tests/lint/facts.lua .
 exit 60 lint/hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
-busted 900 policies-asan/spec LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(call LUA_PATHS,asan) $(BUSTED) \
-	--filter-out=checker --exclude-pattern=^rest_spec $1 $(SPECS)
+$(call asan_spec_line,spec,a-k,$1)
+$(call asan_spec_line,spec-l-r,l-r,$1)
+$(call asan_spec_line,spec-s-z,s-z,$1)
 counts 900 instructions/micro BENCH=$(B)/release/bench nice $(LUA) tests/bench/micro.lua
 counts 900 instructions/turns nice env $(count_turns)
 endef

@@ -33,17 +33,11 @@ function worker_names.resolve(c, word)
     return word
   end
   local list = client.try(c.call, c, "GET", MEMBERS) or { members = {} }
-  local ids = {}
-  for _, member in ipairs(list.members) do
-    if member.kind == "worker" and selectors.worker_name(member.id) == word then
-      table.insert(ids, member.id)
-    end
+  local id, problem = selectors.find_worker(list.members, word)
+  if problem then
+    client.fail(EXIT.FAILED, problem)
   end
-  if #ids > 1 then
-    client.fail(EXIT.FAILED, ("%d workers have the name %s; use one of their ids: %s")
-      :format(#ids, word, table.concat(ids, ", ")))
-  end
-  return ids[1] or word
+  return id or word
 end
 
 ---Resolves the arguments from `verb.members_from` on that are ids, and the options that have `is_member`.

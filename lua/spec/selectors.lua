@@ -11,6 +11,26 @@ function selectors.worker_name(id)
   return id:match(WORKER_ID)
 end
 
+---Finds the only worker with that name. A worker may be listed more than once.
+---@param members { id: string, kind: string }[]
+---@param name string
+---@return string? id
+---@return string? problem several workers have the name
+function selectors.find_worker(members, name)
+  local ids = {}
+  local is_listed = {}
+  for _, m in ipairs(members) do
+    if m.kind == "worker" and selectors.worker_name(m.id) == name and not is_listed[m.id] then
+      is_listed[m.id] = true
+      table.insert(ids, m.id)
+    end
+  end
+  if #ids > 1 then
+    return nil, ("%d workers have the name %s; use one of their ids: %s"):format(#ids, name, table.concat(ids, ", "))
+  end
+  return ids[1], nil
+end
+
 ---Returns a member's tag, or else its label of that name. The policies read a member's site in the same way.
 ---@param member table
 ---@param name string
@@ -38,23 +58,19 @@ end
 ---@param clusters table[] all fleets, since an id in any of them wins
 ---@return string
 function selectors.resolve_name(selector, clusters)
-  local ids = {}
+  local members = {}
   for _, c in ipairs(clusters) do
     if selectors.match(c, selector)[1] then
       return selector
     end
-    for _, m in ipairs(c:members()) do
-      local is_named = m.kind == "worker" and selectors.worker_name(m.id) == selector
-      if is_named and not ids[m.id] then
-        ids[m.id] = true
-        table.insert(ids, m.id)
-      end
-    end
+    local own = c:members()
+    table.move(own, 1, #own, #members + 1, members)
   end
-  if #ids > 1 then
-    error(("%d workers have the name %s; use one of their ids: %s"):format(#ids, selector, table.concat(ids, ", ")), 0)
+  local id, problem = selectors.find_worker(members, selector)
+  if problem then
+    error(problem, 0)
   end
-  return ids[1] or selector
+  return id or selector
 end
 
 ---Raises the error for a selector that matches no member. A worker's id starts with its name, so that id is a hint.

@@ -81,8 +81,8 @@ local function find_new_violation(batch, found, first, last)
   return nil
 end
 
----Returns the topics that the batch leaves partly changed. Under rules within a topic, only these can break a rule
----anew: any other is as it was after the last batch, which was accepted, or as it is after the whole plan.
+---Returns the topics that the batch leaves partly changed. Under rules within a topic, only these can have a new
+---violation: any other is as it was after the last batch, which was accepted, or as it is after the whole plan.
 ---@param model veena.KafkaModel
 ---@param batch veena.KafkaChange[]
 ---@param remaining table<string, integer> by topic, the changes that no accepted batch has

@@ -26,7 +26,8 @@ local SUBTLE = {
   'saved and saved:count(saved.members[1], "t1") > 1', 'count_call() % 5 == 0', 'remember(m.id) > 3',
   'math.random(4) == 1', 'os.time() % 20 < 10', 'select(2, pcall(function() return p.partition == 1 end)) == true',
   'rawget(p, "partition") == 1', 'next(p) ~= "labels" and count_keys(p) > 4', 'print(m.id)', 'm.no_such_field',
-  'm.id == "b2" and m.tags.missing.field', 'm.id == "b3" and 1',
+  'm.id == "b2" and m.tags.missing.field', 'm.id == "b3" and 1', 'm.replicas >= 4', 'm.singles == 1',
+  'from and from.replicas % 2 == 0',
 }
 
 -- Each of these changes or captures what a condition reads. It runs in `prepare`, in `applies` or in another hook.
@@ -322,10 +323,11 @@ describe("a rule on a large cluster", function()
 
   it("costs a fraction of the instructions without the shortcuts", function()
     local c = build(8)
-    local function count(few_replicas)
-      local rule = layout 'p.labels.disk == "ssd" and m.tags.disk ~= "ssd"'
-      return veena.try(rebalance(few_replicas), c, { layout = rule }).instructions
+    for _, condition in ipairs{ 'p.labels.disk == "ssd" and m.tags.disk ~= "ssd"', "m.replicas >= 1000" } do
+      local function count(few_replicas)
+        return veena.try(rebalance(few_replicas), c, { layout = layout(condition) }).instructions
+      end
+      assert(count("2000") < count("math.huge") / 3, condition)
     end
-    assert(count("2000") < count("math.huge") / 3)
   end)
 end)

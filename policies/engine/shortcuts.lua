@@ -43,6 +43,7 @@ local shortcuts = {}
 ---@field targets table<table, engine.Answer> by the member that would receive it from another one
 ---@field additions table<table, engine.Answer> by the member that would receive a new one
 ---@field permitted table<string, boolean> the ids of the members that may keep their replicas
+---@field counted table<table, engine.Answer> like `holders`, for the counters that the worklist's examination sees
 
 ---@class engine.StandInKind
 ---@field names string[] the fields that can be read, even if they are nil
@@ -85,6 +86,9 @@ local LABELS = new_kind("labels")
 local TOPIC = new_kind("topic", "labels")
 -- No step of a pass changes these.
 local MEMBER = new_kind("id", "tags", "labels", "site", "pool", "weight", "alive", "draining", "eligible")
+-- These change with each move, but not while the worklist is examined, which happens once in a decision.
+local COUNTED_MEMBER = new_kind("replicas", "singles", "leads", table.unpack(MEMBER.names))
+local COUNTERS = { "replicas", "singles" }
 
 ---@type fun(plan: engine.Plan, kind: engine.StandInKind, source: table): table
 local function new_stand_in(plan, kind, source)
@@ -107,7 +111,8 @@ end
 ---@type fun(plan: engine.Plan, kind: engine.StandInKind, fields: table): engine.Scope
 local function new_scope(plan, kind, fields)
   charge(plan.budget, 150)
-  return { p = new_stand_in(plan, kind, fields), holders = {}, targets = {}, additions = {}, permitted = {} }
+  return { p = new_stand_in(plan, kind, fields), holders = {}, targets = {}, additions = {}, permitted = {},
+    counted = {} }
 end
 
 -- ---- how long the answers hold ----
@@ -159,6 +164,16 @@ end
 
 -- ---- answers ----
 
+---@type fun(plan: engine.Plan, memo: engine.Memo, scope: engine.Scope, stand_in: table, from: table?): engine.Answer
+local function call_with_stand_ins(plan, memo, scope, stand_in, from)
+  local spent, has_returned, result = plan.cluster:try_read_only(memo.hook, memo.plan, scope.p, stand_in, from)
+  charge(plan.budget, TRIAL_WORK + spent)
+  if has_returned and type(result) ~= "number" then -- A number is an error, which a real call must report.
+    return not not result
+  end
+  return UNKNOWN
+end
+
 ---@param plan engine.Plan
 ---@param memo engine.Memo
 ---@param scope engine.Scope
@@ -177,13 +192,35 @@ local function ask(plan, memo, scope, question, m)
   elseif question == "targets" then
     from = plan.shortcuts.someone_else
   end
-  local spent, has_returned, result = plan.cluster:try_read_only(memo.hook, memo.plan, scope.p, stand_in, from)
-  charge(plan.budget, TRIAL_WORK + spent)
-  answer = UNKNOWN
-  if has_returned and type(result) ~= "number" then -- A number is an error, which a real call must report.
-    answer = not not result
-  end
+  answer = call_with_stand_ins(plan, memo, scope, stand_in, from)
   scope[question][m] = answer
+  return answer
+end
+
+---Asks about a holder whose counters the hook may read, as a limit on `m.replicas` does. A real call sees one of two
+---counters without the replica, so a member with replicas of both kinds needs the same answer for each.
+---@type fun(plan: engine.Plan, memo: engine.Memo, scope: engine.Scope, m: engine.Member): engine.Answer
+local function ask_with_counters(plan, memo, scope, m)
+  if scope.counted[m] ~= nil then
+    return scope.counted[m]
+  end
+  local answer = UNKNOWN ---@type engine.Answer
+  local is_first = true
+  for _, counter in ipairs(COUNTERS) do
+    if m[counter] > 0 then
+      m[counter] = m[counter] - 1
+      local stand_in = new_stand_in(plan, COUNTED_MEMBER, m)
+      m[counter] = m[counter] + 1
+      local result = call_with_stand_ins(plan, memo, scope, stand_in, stand_in)
+      if is_first then
+        answer = result
+      elseif result ~= answer then
+        answer = UNKNOWN
+      end
+      is_first = false
+    end
+  end
+  scope.counted[m] = answer
   return answer
 end
 
@@ -296,6 +333,10 @@ function shortcuts.list_forbidden(plan, goal, item)
       local is_by_labels = true
       if answer == nil or answer == UNKNOWN then
         answer, is_by_labels = ask_about_topic(plan, memo, topic, "holders", m)
+      end
+      if answer == UNKNOWN then
+        answer = ask_with_counters(plan, memo, scope, m)
+        is_by_labels = true
       end
       if answer == UNKNOWN then
         memo.reads_partitions = true

@@ -216,6 +216,18 @@ measure.part("live", LIVE, function(c)
 	end)
 end)
 
+-- Pushes the layout, and returns the durations of the leader's first passes under it.
+local function measure_passes(node, source)
+	local index = tonumber(node:put("/v1/policies/layout", { source = source }, 200).headers["x-veena-index"])
+	tasks.sleep(measure.sized(30, 3))
+	local durations = {}
+	for _, decision in ipairs(node:get("/v1/decisions?kind=rebalance&limit=100", 200).json.decisions) do
+		if decision.index >= index then table.insert(durations, decision.duration_ms) end
+	end
+	table.sort(durations)
+	return { ["median pass, ms"] = assert(durations[#durations // 2 + 1]), ["longest pass, ms"] = durations[#durations] }
+end
+
 -- Half of the brokers have the disks that one topic asks for, so the review must find and move half of its replicas.
 measure.part("review", LIVE, function(c)
 	tasks.run(function()
@@ -227,7 +239,8 @@ measure.part("review", LIVE, function(c)
 		end
 		node:patch("/v1/topics/topic-000001", { labels = { disk = "ssd" } }, 200)
 		brokers.settle(fleet, 60)
-		inputs.write(c.dir .. "/layout.lua", inputs.layout('p.labels.disk == "ssd" and m.tags.disk ~= "ssd"'))
+		local source = inputs.layout('p.labels.disk == "ssd" and m.tags.disk ~= "ssd"')
+		inputs.write(c.dir .. "/layout.lua", source)
 		local row = compare("the review of a push", function(side)
 			local command = table.concat(datanodes.command(c, COMMANDS[side], "admin"), " ")
 			local figures = run_to_success(c, ("%s policy push layout %s/layout.lua --dry-run"):format(command, c.dir))
@@ -238,6 +251,8 @@ measure.part("review", LIVE, function(c)
 			return figures
 		end)
 		measure.goal_most(row.title .. ": reviews cut short", row.new["reviews cut short"], 0)
+		local passes = measure_passes(node, source)
+		compare("the leader under that rule", function() return passes end, { "new" })
 	end)
 end)
 

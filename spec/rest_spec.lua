@@ -106,3 +106,35 @@ describe("workers at rest with noisy reports", function()
     assert.same({ w1 = 12, w2 = 12, w3 = 12, w4 = 12 }, workers.cluster:holders("jobs"))
   end)
 end)
+
+describe("a tiny shard beside one that is too large to move", function()
+  -- The gap is about 65 and the worker has two shards, so the least load that helps is about 3.2.
+  local TINY = 1
+
+  ---Returns the moves after the load of the tiny shard has risen in a fleet at rest.
+  ---@type fun(cpu: number, noise: number): table[]
+  local function raise_load(cpu, noise)
+    local description = { members = { { id = "w1", kind = "worker" }, { id = "w2", kind = "worker" } },
+      topics = { { name = "jobs", partitions = 4 } }, assignments = {} }
+    for i, load in ipairs{ 100, 2, 20, 20 } do
+      description.assignments[i] = { topic = "jobs", partition = i - 1, owner_id = "w" .. (i + 1) // 2,
+        stats = { cpu = load } }
+    end
+    local policies = { rebalance = veena.shipped("rebalance", { metric = "cpu" }) }
+    local workers = veena.brokers(veena.cluster(description), { noise = noise })
+    workers:after{ seconds = HOUR_S }
+    assert.same({}, workers:settle(policies).moves)
+    workers:set_load("jobs", TINY, { cpu = cpu })
+    return workers:settle(policies).moves
+  end
+
+  it("stays if it is only just large enough, and its reports are noisy", function()
+    assert.same({}, raise_load(3.9, NOISE))
+  end)
+
+  it("moves if its reports are exact, or if it is clearly large enough", function()
+    for _, moves in ipairs{ raise_load(3.9, 0), raise_load(6, NOISE) } do
+      assert.same({ 1, TINY }, { #moves, moves[1].partition })
+    end
+  end)
+end)

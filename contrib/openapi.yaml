@@ -440,6 +440,10 @@ paths:
       description: "Permission: admin. Any node forwards this request to the leader."
       parameters:
         - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
         - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
@@ -457,8 +461,8 @@ paths:
                 cordon:
                   summary: "PATCH /v1/cluster/members/b3"
                   value: {"id":"b3","addr":"127.0.0.1:9003","status":"alive","draining":false,"owned_partitions":0,"outbound_moves":0,"voter":false,"leader":false,"heartbeat_age_seconds":0,"replicas":0,"inbound_moves":0,"condition":{"state":"cordoned","level":"info","cause":"an operator keeps new partitions off it"},"site":"c","kind":"broker","placeable":false,"tags":{"rack":"c"},"labels":{},"cordoned":true}
-              schema: { $ref: "#/components/schemas/member" }
-          description: OK
+              schema: { anyOf: [{ $ref: "#/components/schemas/member" }, { $ref: "#/components/schemas/dry_run" }] }
+          description: "OK, or the result of a dry run"
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -1234,6 +1238,10 @@ paths:
           description: "Policy kind"
           required: true
           schema: { $ref: "#/components/schemas/policy_kind" }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
         content:
@@ -1248,8 +1256,9 @@ paths:
             application/json:
               examples:
                 pause: { summary: "POST /v1/control/rebalance/pause", value: {"kind":"rebalance","paused":true} }
-              schema: { $ref: "#/components/schemas/pause_result" }
-          description: OK
+              schema:
+                anyOf: [{ $ref: "#/components/schemas/pause_result" }, { $ref: "#/components/schemas/dry_run" }]
+          description: "OK, or the result of a dry run"
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -1271,6 +1280,10 @@ paths:
           description: "Policy kind"
           required: true
           schema: { $ref: "#/components/schemas/policy_kind" }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
         content:
@@ -1284,8 +1297,9 @@ paths:
             application/json:
               examples:
                 resume: { summary: "POST /v1/control/rebalance/resume", value: {"kind":"rebalance","paused":false} }
-              schema: { $ref: "#/components/schemas/pause_result" }
-          description: OK
+              schema:
+                anyOf: [{ $ref: "#/components/schemas/pause_result" }, { $ref: "#/components/schemas/dry_run" }]
+          description: "OK, or the result of a dry run"
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -2181,7 +2195,12 @@ paths:
       operationId: settings_set
       summary: "Change or reset cluster settings"
       description: "Permission: admin. Any node forwards this request to the leader."
-      parameters: [{ $ref: "#/components/parameters/idempotency_key" }]
+      parameters:
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+        - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
         content:
           application/json:
@@ -2196,8 +2215,8 @@ paths:
                 set:
                   summary: "PATCH /v1/settings"
                   value: {"max_moves":4,"dead_after_s":3600,"failover_after_s":600,"member_heartbeat_ms":5000,"min_voters":3,"replica_lag":4096,"replica_stall_s":15,"default_partitions":3,"max_partitions":108,"max_transfers":256,"move_stall_s":60,"site_tag":"rack","subsite_tags":"","pool_tag":"","weight_tag":"","max_disk":0.85}
-              schema: { $ref: "#/components/schemas/settings" }
-          description: OK
+              schema: { anyOf: [{ $ref: "#/components/schemas/settings" }, { $ref: "#/components/schemas/dry_run" }] }
+          description: "OK, or the result of a dry run"
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -2351,8 +2370,22 @@ paths:
       description: "Permission: admin. Any node forwards this request to the leader."
       parameters:
         - { name: id, in: path, description: "Token id", required: true, schema: { type: string } }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
         - { $ref: "#/components/parameters/idempotency_key" }
       responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
+          description: "The result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
         "204":
           description: Done
           headers:
@@ -3541,6 +3574,10 @@ paths:
       description: "Permission: admin. Any node forwards this request to the leader."
       parameters:
         - { name: username, in: path, description: "User name", required: true, schema: { type: string } }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
         - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
@@ -3558,8 +3595,8 @@ paths:
                 replace:
                   summary: "PUT /v1/users/ann/grants"
                   value: {"username":"ann","grants":[{"action":"observe"}],"created_at_ms":1798890615984,"updated_at_ms":1798890615988}
-              schema: { $ref: "#/components/schemas/user" }
-          description: OK
+              schema: { anyOf: [{ $ref: "#/components/schemas/user" }, { $ref: "#/components/schemas/dry_run" }] }
+          description: "OK, or the result of a dry run"
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -3577,6 +3614,10 @@ paths:
       description: "Permission: any user. Any node forwards this request to the leader."
       parameters:
         - { name: username, in: path, description: "User name", required: true, schema: { type: string } }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
         - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
@@ -3584,6 +3625,16 @@ paths:
         content: { application/json: { schema: { $ref: "#/components/schemas/user_password" } } }
         required: true
       responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
+          description: "The result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
         "204":
           description: Done
           headers:
@@ -4098,6 +4149,17 @@ components:
         memory: { type: integer, format: int64, minimum: 0 }
         wall_ms: { type: integer, format: int64, minimum: 0 }
       required: [instructions, memory, wall_ms]
+    caused_move:
+      type: object
+      properties:
+        bytes: { type: number }
+        from: { type: string }
+        is_shard: { type: boolean }
+        partition: { type: integer, format: int64, minimum: 0 }
+        reason: { type: string }
+        to: { type: string }
+        topic: { type: string }
+      required: [topic, partition, to]
     child:
       type: object
       properties:
@@ -5832,6 +5894,7 @@ components:
         policies: { type: object, additionalProperties: {} }
         reason: { type: string }
         refused: { type: array, items: { $ref: "#/components/schemas/trial_refusal" } }
+        side_effects: { $ref: "#/components/schemas/side_effects" }
         simulation: { type: object, additionalProperties: {} }
         view: { type: object, additionalProperties: {} }
         warning_details: { type: array, items: { $ref: "#/components/schemas/policy_warning" } }
@@ -5857,6 +5920,7 @@ components:
         passes: { type: integer, format: int64, minimum: 0 }
         request: { type: object, additionalProperties: {} }
         show_params: { type: boolean }
+        side_effects: { $ref: "#/components/schemas/state_change" }
         simulate: { $ref: "#/components/schemas/scenario" }
         source: { type: string }
         topic: { anyOf: [{ type: string }, { type: object, additionalProperties: {} }] }
@@ -6762,6 +6826,14 @@ components:
         token: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
       required: [topic, partition, token, state]
+    side_effects:
+      type: object
+      properties:
+        complete: { type: boolean }
+        leader_changes: { type: integer, format: int64, minimum: 0 }
+        move_count: { type: integer, format: int64, minimum: 0 }
+        moves: { type: array, items: { $ref: "#/components/schemas/caused_move" } }
+      required: [moves, move_count, leader_changes, complete]
     snapshot:
       type: object
       properties:
@@ -6769,6 +6841,11 @@ components:
         index: { type: integer, format: int64, minimum: 0 }
         node: { type: string }
       required: [node, index, bytes]
+    state_change:
+      type: object
+      properties:
+        cordoned: { type: object, additionalProperties: { type: boolean } }
+        resume: { $ref: "#/components/schemas/policy_kind" }
     stats_item:
       type: object
       additionalProperties: false

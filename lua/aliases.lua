@@ -2,6 +2,7 @@
 
 ---@type table<string, string>
 local ALIASES = {
+  ["commands.logins"] = "commands.effects.lockout",
   verbs_author = "commands.policy_author",
   verbs_backup = "commands.backup",
   verbs_change = "commands.dry_run",

@@ -3,6 +3,7 @@
 require "veena.aliases"
 
 local EXIT = require "veena.exit_codes"
+local audience = require "veena.audience"
 local client = require "veena.client"
 local command = require "veena.command"
 local contexts = require "veena.contexts"
@@ -34,6 +35,7 @@ local function run(args)
   elseif #words == 1 and words[1] == "repl" or #words == 0 and term.is_terminal("stdin") then
     return require("veena.repl").start(contexts.resolve(flags))
   end
+  audience.source = "command"
   return command.run(flags, words, { connect = connect })
 end
 

@@ -1,6 +1,7 @@
 -- The REPL: read commands and Lua from a terminal, a pipe, `-e` or a script, in one session that outlives its calls.
 
 local EXIT = require "veena.exit_codes"
+local audience = require "veena.audience"
 local client = require "veena.client"
 local contexts = require "veena.contexts"
 local edit = require "veena.edit"
@@ -60,6 +61,7 @@ local function run(...)
 end
 
 local function open_session(global)
+  audience.source = "script"
   local session = sessions.new(global)
   local env = { CLIENT = session.client }
   functions.add(session, env)
@@ -91,6 +93,7 @@ end
 -- Runs the statements of one input until one fails. Returns whether the session is over.
 local function run_statements(session, statements)
   for i, text in ipairs(statements) do
+    audience.source = "prompt" -- The last statement may have been `run`, which starts a script.
     local chunk, problem = input.compile(session, text)
     local word = text:match("^%s*(%a%a+)%s*$")
     if word and not session.is_defined(word) and load("local " .. word) and not session.is_command(text) then

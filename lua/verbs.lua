@@ -15,11 +15,14 @@
 --   show         prints the command's records; the REPL uses it too
 --   conflicts    pairs of options that contradict each other
 --   already      checks whether the state that the command names already holds; see commands/desired_state.lua
+--   request      builds the change, which `run` then gets as its third argument. The command gets --dry-run.
+--   effects      the side effects to show before that request is sent; see commands/guard.lua
 
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local conditional = require "veena.commands.conditional"
 local desired = require "veena.commands.desired_state"
+local guard = require "veena.commands.guard"
 local terminal = require "veena.terminal"
 local version = require "veena.version"
 
@@ -34,6 +37,7 @@ local function section(groups, define)
       if definition.names == nil then
         definition.names = ({ get = "one", list = "many" })[definition.name:match(" (%a+)$")]
       end
+      guard.add_to(definition)
       conditional(definition)
       desired.add_to(definition)
       add(definition)

@@ -12,16 +12,22 @@ local function run(c, call)
   local path = "/topics/" .. http.escape(topic)
   local topic_id = c:call("GET", "/v1" .. path).id
   local explained = c:call("GET", "/v1/why" .. path .. (partition and "/partitions/" .. partition or ""))
-  local result = { topic = topic, partitions = json.array{} }
+  local result = { topic = topic, partitions = json.array{}, dry_run = call.options["dry-run"] }
   for _, p in ipairs(explained.partitions) do
     if p.records_lost_on then
-      c:call("POST", ("/v1%s/partitions/%d/accept-loss"):format(path, p.partition), { topic_id = topic_id })
+      if not result.dry_run then
+        c:call("POST", ("/v1%s/partitions/%d/accept-loss"):format(path, p.partition), { topic_id = topic_id })
+      end
       table.insert(result.partitions, p.partition)
     end
   end
   output.answer(call, result, { body = json.encode(result) .. "\n" }, function()
     for _, number in ipairs(result.partitions) do
-      print(("accepted the loss in %s/%d"):format(topic, number))
+      if result.dry_run then
+        print(("would accept the loss in %s/%d"):format(topic, number))
+      else
+        print(("accepted the loss in %s/%d"):format(topic, number))
+      end
     end
     if #result.partitions == 0 then
       print(call.args[1] .. " has no loss to accept")
@@ -32,6 +38,7 @@ end
 return {
   name = "topics accept-loss",
   args = { "TOPIC[/P]" },
+  options = { changes.DRY_RUN },
   about = "Accept that a partition has lost records",
   example = "veena topics accept-loss orders/3",
   run = run,

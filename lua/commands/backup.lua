@@ -1,6 +1,7 @@
 -- Backup, restore and recovery: the state of a cluster in one file, and new clusters from what there is.
 
 local EXIT = require "veena.exit_codes"
+local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local files = require "veena.files"
 local json = require "veena.json"
@@ -96,6 +97,18 @@ local function show_state(r)
   }
 end
 
+---@param id string
+---@param found table what `recover` has read from the data directory
+local function show_planned_recovery(id, found)
+  if found.again then
+    print(("recovering %s would finish an earlier recovery that was interrupted"):format(id))
+    return
+  end
+  print(("%s would start a new cluster at index %d, term %d, of cluster %s (%s)"):format(id, found.index, found.term,
+    found.cluster_id, table.concat(found.servers, " ")))
+  print("the data of all other servers would be discarded")
+end
+
 return function(verb, kit)
   verb{
     name = "backup",
@@ -177,6 +190,7 @@ return function(verb, kit)
     options = {
       { name = "data", kind = "text", help = "Data directory of a stopped node" },
       { name = "id", kind = "text", help = "Id of that node" },
+      changes.DRY_RUN,
     },
     about = "Form a new cluster from one node after permanent quorum loss",
     example = "veena recover --data veena-data --id n1",
@@ -187,7 +201,10 @@ return function(verb, kit)
         client.fail(EXIT.FAILED, problem)
       end
       local found = json.decode(report)
-      if not found.again then
+      if call.options["dry-run"] then
+        found.dry_run = true
+        return kit.finish(call, json.encode(found), nil, function() show_planned_recovery(o.id, found) end)
+      elseif not found.again then
         io.stderr:write(("%s is at index %d, term %d, of cluster %s (%s).\n"):format(o.id, found.index, found.term,
           found.cluster_id, table.concat(found.servers, " ")))
         kit.confirm(call,

@@ -79,19 +79,6 @@ function change.may_stop_writes(method, body)
   return (tonumber(body.min_in_sync) or 0) > 1 or body.partitions ~= nil and method == "PATCH"
 end
 
----At a terminal, previews a request and asks before it takes partitions out of service, or gives the keys of running
----shards a second owner. A script gets only the warning.
----@param c table
----@param call table
----@param request { method: string, path: string, body: any }
-function change.confirm_outage(c, call, request)
-  local preview = change.is_interactive(call) and change.preview(c, request)
-  local affected = preview and preview.affected_partitions or {}
-  if affected.below_min_in_sync or affected.keys_change_shard then
-    change.confirm(call, output.clean(table.concat(preview.warnings, "; ")) .. "; continue?")
-  end
-end
-
 function change.show_would(body, what)
   for _, reason in ipairs(body.reasons) do
     print(("%s would %s: %s (%s)"):format(what, body.would and "wait" or "be refused", output.clean(reason.message),
@@ -104,7 +91,7 @@ end
 
 ---The leader may plan for seconds before it responds to a dry run.
 ---@type fun(c: table, method: string, path: string, body: any, is_dry_run: boolean?): any, table
-local function send(c, method, path, body, is_dry_run)
+function change.send(c, method, path, body, is_dry_run)
   if not is_dry_run then
     return c:call(method, client.path(path, {}), body)
   end
@@ -118,7 +105,7 @@ end
 function change.asker(show_would)
   return function(c, call, method, path, body, what, show)
     local dry = call.options["dry-run"]
-    local answer_body, answer = send(c, method, path, body, dry)
+    local answer_body, answer = change.send(c, method, path, body, dry)
     change.show_warnings(answer_body or {})
     output.answer(call, answer_body, answer, function()
       if dry then
@@ -138,7 +125,7 @@ local FALLOUT = {
   { "links", "children that use the remote" },
 }
 
-local function show_fallout(body, what)
+function change.show_fallout(body, what)
   change.show_would(body, what)
   for _, intent in ipairs(body.intents) do
     for _, kind in ipairs(FALLOUT) do
@@ -155,7 +142,7 @@ function change.remove(c, call, path, how)
   if how.question and not call.options["dry-run"] then
     how.confirm(call, how.question)
   end
-  change.asker(show_fallout)(c, call, "DELETE", path, nil, how.what, function()
+  change.asker(change.show_fallout)(c, call, "DELETE", path, nil, how.what, function()
     print(how.done)
   end)
 end

@@ -7,6 +7,7 @@ local client = require "veena.client"
 local cluster = require "veena.dump.cluster"
 local files = require "veena.files"
 local format = require "veena.dump.format"
+local guard = require "veena.commands.guard"
 local layout_files = require "veena.layout_files"
 local live_state = require "veena.live_state"
 local output = require "veena.output"
@@ -115,6 +116,21 @@ local function review_policies(c, call, steps, question)
   review.advise(c, call, change, question)
 end
 
+-- The labels are simulated under the active policies, which says nothing if the file replaces those.
+local function review_labels(c, call, steps)
+  local labels = {}
+  for _, step in ipairs(steps) do
+    if step.policy then
+      return
+    elseif step.relabels then
+      labels[step.relabels] = step.body.labels
+    end
+  end
+  if next(labels) then
+    guard.review(c, call, { "moves" }, { state = { topic_labels = labels } })
+  end
+end
+
 local function apply(c, command, name, steps, show)
   for i, step in ipairs(steps) do
     if step.method then
@@ -209,9 +225,13 @@ dump.load = {
       end
       preview(c, steps)
       review_policies(c, call, steps)
+      if options["dry-run"] then
+        review_labels(c, call, steps)
+      end
       return options["exit-code"] and EXIT.DRIFT or 0
     else
       review_policies(c, call, steps, "load it anyway?")
+      review_labels(c, call, steps)
       local stopped = changes.is_interactive(call) and preview(c, steps) or 0
       if stopped > 0 then
         changes.confirm(call, ("%d of the partitions would reject writes; continue?"):format(stopped))

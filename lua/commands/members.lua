@@ -6,6 +6,7 @@ local conditions = require "veena.conditions"
 local desired = require "veena.commands.desired_state"
 local fanout = require "veena.commands.children_and_schemas"
 local format_bytes = require "veena.format_bytes"
+local guard = require "veena.commands.guard"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
@@ -206,11 +207,17 @@ local function wait_gone(c, id, since, is_quiet)
 end
 
 return function(verb, kit)
-  local function patch(c, call, body, done)
+  local function patch(c, call, request, done)
     local id = call.args[1]
-    ask(c, call, "PATCH", path_of(id), body, nil, function()
+    local body, answer = guard.send(c, request)
+    output.answer(call, body, answer, function()
       print(done:format(id, id))
     end)
+  end
+
+  local function request_cordon(id, is_cordoned, action)
+    return { method = "PATCH", path = path_of(id), body = { placeable = not is_cordoned }, what = action .. " " .. id,
+      state = { cordoned = { [id] = is_cordoned } } }
   end
 
   verb{
@@ -256,8 +263,15 @@ return function(verb, kit)
     members_from = 1,
     about = "Set labels; K without a value removes one",
     example = "veena members label b7 rack=r1,old",
-    run = function(c, call)
-      patch(c, call, { labels = fanout.read_labels(call.args[2]) }, "labelled %s")
+    request = function(_, call)
+      local id = call.args[1]
+      local labels = fanout.read_labels(call.args[2])
+      return { method = "PATCH", path = path_of(id), body = { labels = labels }, what = "labelling " .. id,
+        state = { labels = { [id] = labels } } }
+    end,
+    effects = { "moves" },
+    run = function(c, call, request)
+      patch(c, call, request, "labelled %s")
     end,
   }
 
@@ -267,12 +281,14 @@ return function(verb, kit)
     members_from = 1,
     about = "Stop giving a member partitions and leaderships",
     example = "veena members cordon b7",
-    run = function(c, call)
+    request = function(_, call) return request_cordon(call.args[1], true, "cordoning") end,
+    effects = { "moves" },
+    run = function(c, call, request)
       local done = "cordoned %s; undo with `veena members uncordon`" -- Scripts may compare this line.
       if output.is_for_terminal() then
         done = "cordoned %s; undo with `veena members uncordon %s`"
       end
-      patch(c, call, { placeable = false }, done)
+      patch(c, call, request, done)
     end,
   }
 
@@ -282,8 +298,10 @@ return function(verb, kit)
     members_from = 1,
     about = "Allow new partitions on a member again",
     example = "veena members uncordon b7",
-    run = function(c, call)
-      patch(c, call, { placeable = true }, "uncordoned %s")
+    request = function(_, call) return request_cordon(call.args[1], false, "uncordoning") end,
+    effects = { "moves" },
+    run = function(c, call, request)
+      patch(c, call, request, "uncordoned %s")
     end,
   }
 

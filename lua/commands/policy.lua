@@ -3,6 +3,7 @@
 
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local guard = require "veena.commands.guard"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
@@ -13,8 +14,6 @@ local trial = require "veena.commands.policy_try"
 
 local POLICIES = "/v1/policies"
 local KIND = "KIND"
-
-local ask = changes.asker(changes.show_would)
 
 local function when(at)
   return at and os.date("!%Y-%m-%d %H:%M:%S", at) or nil
@@ -288,10 +287,17 @@ return function(verb)
     },
     about = "Pause a policy on all servers",
     example = "veena control pause rebalance 'disk swap' --for-s 3600",
-    run = function(c, call)
+    request = function(_, call)
       local kind = call.args[1]
       local body = { reason = call.args[2], for_s = call.options["for-s"], abort_moves = call.options["abort-moves"] }
-      ask(c, call, "POST", "/v1/control/" .. http.escape(kind) .. "/pause", body, nil, function(answer)
+      return { method = "POST", path = "/v1/control/" .. http.escape(kind) .. "/pause", body = body,
+        what = "pausing " .. kind }
+    end,
+    effects = { "pause" },
+    run = function(c, call, request)
+      local kind = call.args[1]
+      local body, response = guard.send(c, request)
+      output.answer(call, body, response, function(answer)
         print(("%s is paused; undo with `veena control resume %s`"):format(kind, kind))
         if answer.aborted then
           print(("aborted %d moves%s"):format(answer.aborted,
@@ -306,8 +312,15 @@ return function(verb)
     args = { KIND },
     about = "Resume a paused policy",
     example = "veena control resume rebalance",
-    run = function(c, call)
-      ask(c, call, "POST", "/v1/control/" .. http.escape(call.args[1]) .. "/resume", {}, nil, function()
+    request = function(_, call)
+      local kind = call.args[1]
+      return { method = "POST", path = "/v1/control/" .. http.escape(kind) .. "/resume", body = {},
+        what = "resuming " .. kind, state = { resume = kind } }
+    end,
+    effects = { "moves" },
+    run = function(c, call, request)
+      local body, response = guard.send(c, request)
+      output.answer(call, body, response, function()
         print(call.args[1] .. " resumed")
       end)
     end,

@@ -113,6 +113,9 @@ local function edit(c, call, draft, active)
     print(("this changes the cluster setting %s to %s"):format(name, json.encode(value)))
   end
   results.show_warnings(warnings.read(result))
+  if call.options["dry-run"] then
+    return print(("pushing this %s policy would succeed; nothing was pushed"):format(kind))
+  end
   changes.confirm(call, ("push this %s policy?"):format(kind))
   call.value = c:call("PUT", stored.path(kind), body)
   draft.is_done = true
@@ -159,6 +162,7 @@ return {
     { name = "over", kind = "integer", help = "Push only if this is still the newest version; 0 for none" },
     review.NO_CHECK,
     { name = "all", kind = "flag", help = "Show every move in the preview" },
+    changes.DRY_RUN,
   },
   about = "Edit a policy in $EDITOR, preview its effect, and push it",
   example = "veena policy edit layout",

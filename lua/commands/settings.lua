@@ -1,8 +1,8 @@
 -- Commands that show and change the cluster settings.
 
 local EXIT = require "veena.exit_codes"
-local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local guard = require "veena.commands.guard"
 local json = require "veena.json"
 local options = require "veena.options"
 local output = require "veena.output"
@@ -49,7 +49,7 @@ settings.set = {
   args = { "NAME=VALUE..." },
   about = "Change cluster settings; an empty VALUE resets one",
   example = "veena settings set max_moves=4 dead_after_s=",
-  run = function(c, call)
+  request = function(_, call)
     local patch = {}
     for _, word in ipairs(call.args) do
       local name, value = word:match("^([%w_-]+)=(.*)$")
@@ -62,8 +62,12 @@ settings.set = {
       end
       patch[(name:gsub("-", "_"))] = value == "" and json.null or number
     end
-    local body, answer = c:call("PATCH", "/v1/settings", patch)
-    changes.show_warnings(body)
+    return { method = "PATCH", path = "/v1/settings", body = patch, what = "setting " .. table.concat(call.args, " "),
+      state = { settings = patch } }
+  end,
+  effects = { "moves" },
+  run = function(c, call, request)
+    local body, answer = guard.send(c, request)
     output.answer(call, body, answer, show_settings)
   end,
 }

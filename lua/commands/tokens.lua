@@ -1,7 +1,7 @@
 -- `veena tokens`: create, list and revoke bearer tokens.
 
+local guard = require "veena.commands.guard"
 local http = require "veena.http"
-local logins = require "veena.commands.logins"
 local output = require "veena.output"
 
 ---@param ms integer?
@@ -52,8 +52,7 @@ local function list_logins(c, call)
 end
 
 ---@param verb fun(command: table)
----@param kit { confirm: function }
-return function(verb, kit)
+return function(verb)
   verb{
     name = "tokens list",
     alias = "tokens",
@@ -87,13 +86,16 @@ return function(verb, kit)
     args = { "ID" },
     about = "Revoke a token and end its watches",
     example = "veena tokens revoke 5f0c2a9d41be7e63",
-    run = function(c, call)
+    request = function(_, call)
       local id = call.args[1]:match("veena_(%x+)_") or call.args[1] -- Keep a whole token out of URLs and logs.
-      logins.warn_of_users(c, "token", function(login) return login.token_id == id end)
-      kit.confirm(call, ("revoke token %s?"):format(id))
-      c:call("DELETE", "/v1/tokens/" .. http.escape(id))
+      return { method = "DELETE", path = "/v1/tokens/" .. http.escape(id), what = "revoking token " .. id,
+        question = ("revoke token %s?"):format(id), credentials = { kind = "token", token_id = id } }
+    end,
+    effects = { "lockout" },
+    run = function(c, call, request)
+      guard.send(c, request)
       if not call.global.json then
-        print("revoked " .. id)
+        print("revoked " .. request.credentials.token_id)
       end
     end,
   }

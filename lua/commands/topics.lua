@@ -5,6 +5,7 @@ local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local desired = require "veena.commands.desired_state"
 local fanout = require "veena.commands.children_and_schemas"
+local guard = require "veena.commands.guard"
 local json = require "veena.json"
 local output = require "veena.output"
 local selector = require "veena.selector"
@@ -43,7 +44,6 @@ table.insert(CREATE_FIELDS, { name = "fanout-delay-ms", kind = "integer", help =
 local SCHEMA_OPTION = { name = "schema", kind = "text", help = "JSON Schema, @FILE, or - for standard input" }
 local LABELS_OPTION = { name = "labels", kind = "list", help = "K=V,K=V, or a JSON object; repeatable" }
 local CREATE_OPTIONS = { SCHEMA_OPTION, LABELS_OPTION, table.unpack(CREATE_FIELDS) }
-table.insert(CREATE_OPTIONS, changes.DRY_RUN)
 local ALTER_FIELDS = { table.unpack(TOPIC_FIELDS) }
 table.insert(ALTER_FIELDS, {
   name = "schema-base-version", kind = "integer", help = "Fail unless this is the latest schema version",
@@ -52,7 +52,6 @@ local ALTER_OPTIONS = {
   SCHEMA_OPTION, { name = "labels", kind = "list", help = "K=V sets, K removes; or a JSON object; repeatable" },
   table.unpack(ALTER_FIELDS),
 }
-table.insert(ALTER_OPTIONS, changes.DRY_RUN)
 
 -- The body of a create or a change.
 local function topic_body(call, record)
@@ -63,13 +62,9 @@ local function topic_body(call, record)
   return record
 end
 
-local function write_topic(c, call, method, path, record, show)
-  local request = { method = method, path = path, body = topic_body(call, record) }
-  if changes.may_stop_writes(method, record) then
-    changes.confirm_outage(c, call, request)
-  end
-  local what = (method == "POST" and "creating topic " or "altering topic ") .. call.args[1]
-  changes.asker(changes.show_would)(c, call, method, path, request.body, what, show)
+local function write_topic(c, call, request, show)
+  local body, answer = guard.send(c, request)
+  output.answer(call, body, answer, function() show(body, answer) end)
 end
 
 local function minimum(t)
@@ -244,14 +239,19 @@ local create = {
   options = CREATE_OPTIONS,
   about = "Create a topic and place its partitions",
   example = "veena topics create orders --partitions 12",
-  run = function(c, call)
+  request = function(_, call)
     local record = client.fields(call.options, names_of(CREATE_FIELDS))
     record.name, record.labels = call.args[1], call.options.labels and fanout.read_labels(call.options.labels)
     -- The API keeps Narad's minimum of three partitions unless the request names the replicas.
     if (record.partitions == 1 or record.partitions == 2) and not record.stateless then
       record.replicas = record.replicas or 1
     end
-    write_topic(c, call, "POST", "/v1/topics", record, function(t, answer)
+    return { method = "POST", path = "/v1/topics", body = topic_body(call, record),
+      what = "creating topic " .. record.name, may_stop_writes = changes.may_stop_writes("POST", record) }
+  end,
+  effects = { "outage" },
+  run = function(c, call, request)
+    write_topic(c, call, request, function(t, answer)
       print(("created %s with %d partition%s"):format(t.name, t.partitions, t.partitions == 1 and "" or "s"))
       io.stdout:flush() -- Scripts compare the standard output, so the remark goes after it, to standard error.
       local waiting, fewest = count_waiting(c, t.name, answer.headers["x-veena-index"])
@@ -273,7 +273,7 @@ local alter = {
   options = ALTER_OPTIONS,
   about = "Change retention, partition count or other settings",
   example = "veena topics alter orders --retention-ms 0",
-  run = function(c, call)
+  request = function(c, call)
     local change = client.fields(call.options, names_of(ALTER_FIELDS))
     if not next(call.options) then
       client.fail(EXIT.USAGE, "topics alter: nothing to change; `veena help topics alter` lists the fields")
@@ -281,12 +281,20 @@ local alter = {
     change.labels = call.options.labels and fanout.read_labels(call.options.labels)
     local finding = desired.trim_topic_change(c, call.args[1], change)
     if finding and not call.options.schema then
-      return desired.report(call, finding)
+      desired.report(call, finding)
+      return nil
     end
-    write_topic(c, call, "PATCH", topic_path(call.args[1]), change, function(t)
+    local name = call.args[1]
+    return { method = "PATCH", path = topic_path(name), body = topic_body(call, change),
+      what = "altering topic " .. name, may_stop_writes = changes.may_stop_writes("PATCH", change),
+      state = change.labels and { topic_labels = { [name] = change.labels } } }
+  end,
+  effects = { "outage", "moves" },
+  run = function(c, call, request)
+    write_topic(c, call, request, function(t)
       print(("altered %s"):format(t.name))
     end)
-    local note = call.schema and not call.options["dry-run"] and fanout.explain_unstored(c, call.args[1], call.schema)
+    local note = call.schema and fanout.explain_unstored(c, call.args[1], call.schema)
     if note then
       io.stderr:write(note, "\n")
     end

@@ -7,9 +7,9 @@ local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local credentials = require "veena.credentials"
+local grants = require "veena.commands.grants"
+local guard = require "veena.commands.guard"
 local http = require "veena.http"
-local json = require "veena.json"
-local logins = require "veena.commands.logins"
 local output = require "veena.output"
 local term = require "veena.term"
 
@@ -17,6 +17,7 @@ local PASSWORD_OPTIONS = {
   { name = "user-password-file", kind = "text", help = "Read the new password from a file" },
   { name = "user-password-stdin", kind = "flag", help = "Read that password from standard input" },
 }
+local UNUSED_PASSWORD = "dry run" -- A dry run does not ask for the new password.
 local GRANT_OPTION = {
   name = "grant", kind = "list", help =
     "ACTION or ACTION:PATTERN[,...]; repeatable. Actions: admin, observe, member, work, create, produce, consume",
@@ -26,92 +27,12 @@ local function user_path(name, what)
   return "/v1/users/" .. http.escape(name) .. (what and "/" .. what or "")
 end
 
--- ---- grants ----
-
--- "create:a*,b" -> { action = "create", patterns = { "a*", "b" } }; what is allowed is the node's to say.
-local function read_grants(texts)
-  local grants = json.array{}
-  for i, text in ipairs(texts or {}) do
-    local action, list = text:match("^([^:]+):?(.*)$")
-    if not action then
-      client.fail(EXIT.USAGE, ("invalid --grant %q; expected ACTION or ACTION:PATTERN[,PATTERN...]"):format(text))
-    end
-    local patterns = {}
-    for pattern in list:gmatch("[^,]+") do
-      patterns[#patterns + 1] = pattern
-    end
-    grants[i] = { action = action, patterns = #patterns > 0 and patterns or nil }
-  end
-  return grants
-end
-
 local function show_grants(user)
-  local texts = {}
-  for i, grant in ipairs(user.grants or {}) do
-    local patterns = table.concat(grant.patterns or {}, ",")
-    texts[i] = patterns == "" and grant.action or grant.action .. ":" .. patterns
-  end
+  local texts = grants.describe(user.grants or {})
   if user.root then
     table.insert(texts, 1, "root")
   end
   return #texts > 0 and table.concat(texts, " ") or nil
-end
-
--- Whether a grant has this action, with this pattern or a prefix that covers it.
----@param grants table[]
----@param action string
----@param pattern string? nil for an action without patterns
----@return boolean
-local function has_grant(grants, action, pattern)
-  for _, grant in ipairs(grants) do
-    if grant.action == action then
-      if not pattern then
-        return grant.patterns == nil
-      end
-      for _, granted in ipairs(grant.patterns or {}) do
-        local prefix = granted:match("^(.*)%*$")
-        if granted == pattern or prefix and pattern:sub(1, #prefix) == prefix then
-          return true
-        end
-      end
-    end
-  end
-  return false
-end
-
--- Returns the part of `grants` that `others` lack, with one grant for each pattern.
----@param grants table[]
----@param others table[]
----@return table[]
-local function subtract_grants(grants, others)
-  local rest = {}
-  for _, grant in ipairs(grants) do
-    if not grant.patterns and not has_grant(others, grant.action) then
-      table.insert(rest, grant)
-    end
-    for _, pattern in ipairs(grant.patterns or {}) do
-      if not has_grant(others, grant.action, pattern) then
-        table.insert(rest, { action = grant.action, patterns = { pattern } })
-      end
-    end
-  end
-  return rest
-end
-
--- The API replaces all grants, so the write is conditional. Otherwise it could bring back a grant that another admin
--- has just removed.
----@param c table
----@param user table
----@param etag string of the response that had the user
----@param added table[]
----@return table user
----@return table response
-local function add_grants(c, user, etag, added)
-  local grants = json.array{ table.unpack(user.grants or {}) }
-  for _, grant in ipairs(subtract_grants(added, grants)) do
-    table.insert(grants, grant)
-  end
-  return c:if_match(etag):call("PUT", user_path(user.username, "grants"), { grants = grants })
 end
 
 local function time_of(ms)
@@ -143,6 +64,9 @@ local function read_password(c, call, name)
     client.fail(EXIT.USAGE, "use only one of --password-stdin and --user-password-stdin")
   end
   if not path and not call.options["user-password-stdin"] then
+    if call.options["dry-run"] then
+      return UNUSED_PASSWORD
+    end
     return ask_twice(name)
   end
   local password, problem = credentials.read_password(path)
@@ -151,7 +75,50 @@ end
 
 -- ---- the verbs ----
 
-return function(verb, kit)
+---@param options table
+local function check_grant_options(options)
+  if options.add and options.remove then
+    client.fail(EXIT.USAGE, "users grant: use --add or --remove, not both")
+  end
+  for _, name in ipairs{ "add", "remove" } do
+    if options[name] and (options.none or not options.grant) then
+      client.fail(EXIT.USAGE, ("users grant: --%s needs --grant, and cannot be combined with --none"):format(name))
+    end
+  end
+  if (options.grant == nil) == (options.none == nil) then
+    client.fail(EXIT.USAGE, "users grant: list all of the user's grants with --grant, or use --none")
+  end
+end
+
+---The API replaces all grants, so --add and --remove write conditionally. Otherwise they could bring back a grant that
+---another admin has just removed, or drop one that was just added.
+---@param c table
+---@param call table
+---@return veena.Request
+local function request_grants(c, call)
+  check_grant_options(call.options)
+  local name = call.args[1]
+  local wanted = grants.parse(call.options.grant)
+  local user, response = c:call("GET", user_path(name) .. "?consistency=leader")
+  local request = { method = "PUT", path = user_path(name, "grants") }
+  if call.options.add then
+    wanted = grants.add(user.grants or {}, wanted)
+    request.etag = response.headers.etag
+  elseif call.options.remove then
+    wanted = grants.remove(user.grants or {}, wanted)
+    request.etag = response.headers.etag
+  end
+  call.old_grants = show_grants(user)
+  request.body = { grants = wanted }
+  request.what = ("changing the grants of %s from %s to %s"):format(name, call.old_grants or "none",
+    show_grants{ grants = wanted } or "none")
+  if not user.root then
+    request.credentials = { kind = "grants", username = name, grants = wanted }
+  end
+  return request
+end
+
+return function(verb)
   verb{
     name = "users list",
     alias = "users",
@@ -193,8 +160,8 @@ return function(verb, kit)
     example = "veena users create ann --grant 'create:orders*' --grant observe",
     run = function(c, call)
       local name = call.args[1]
-      local grants = read_grants(call.options.grant)
-      local body = { username = name, password = read_password(c, call, name), grants = grants }
+      local given = grants.parse(call.options.grant)
+      local body = { username = name, password = read_password(c, call, name), grants = given }
       local user, answer = c:call("POST", "/v1/users", body)
       output.answer(call, user, answer, function(u)
         print(("created %s: %s"):format(u.username, show_grants(u) or "no grants"))
@@ -208,29 +175,21 @@ return function(verb, kit)
     options = {
       GRANT_OPTION,
       { name = "add", kind = "flag", help = "Keep the user's other grants" },
+      { name = "remove", kind = "flag", help = "Remove these grants, and keep the others" },
       { name = "none", kind = "flag", help = "Remove all grants" },
     },
-    about = "Replace all of a user's grants, or add to them",
+    about = "Replace all of a user's grants, or add or remove some",
     example = "veena users grant ann --grant 'produce:orders' --grant 'consume:*'",
-    run = function(c, call)
-      local given = call.options.grant
-      if call.options.add and (call.options.none or not given) then
-        client.fail(EXIT.USAGE, "users grant: --add needs --grant, and cannot be combined with --none")
-      elseif (given == nil) == (call.options.none == nil) then
-        client.fail(EXIT.USAGE, "users grant: list all of the user's grants with --grant, or use --none")
-      end
-      local grants = read_grants(given)
-      local user, answer = c:call("GET", user_path(call.args[1]) .. "?consistency=leader")
-      local before = show_grants(user)
-      if call.options.add then
-        user, answer = add_grants(c, user, answer.headers.etag, grants)
-      else
-        user, answer = c:call("PUT", user_path(call.args[1], "grants"), { grants = grants })
-      end
-      logins.warn_of_lockout(c, call.args[1])
+    request = request_grants,
+    effects = { "lockout" },
+    run = function(c, call, request)
+      local user, answer = guard.send(c, request)
+      local before = call.old_grants
       output.answer(call, user, answer, function(u)
         print(("%s now has: %s"):format(u.username, show_grants(u) or "no grants"))
-        if before and before ~= show_grants(u) and not call.options.add then
+        if call.options.remove and before == show_grants(u) then
+          io.stderr:write("the user had none of these grants\n")
+        elseif before and before ~= show_grants(u) and not request.etag then
           io.stderr:write("this replaced: ", output.clean(before), "\n")
         end
       end)
@@ -243,20 +202,19 @@ return function(verb, kit)
     options = PASSWORD_OPTIONS,
     about = "Change a user's password",
     example = "veena --user ann users passwd ann",
-    run = function(c, call)
+    request = function(c, call)
       local name = call.args[1]
       -- Of oneself the old one is needed; it is the one that the command was given, or asks for now.
       local current = call.global.user == name and c:password() or nil
-      local body = { new_password = read_password(c, call, name), current_password = current }
-      if current then -- Afterwards, this command's own login would be refused.
-        logins.warn_of_users(c, "password", function(login) return login.username == name and not login.token_id end)
-      end
-      c:call("PUT", user_path(name, "password"), body)
-      if not current then
-        logins.warn_of_lockout(c, name)
-      end
+      return { method = "PUT", path = user_path(name, "password"), what = "changing the password of " .. name,
+        body = { new_password = read_password(c, call, name), current_password = current },
+        credentials = { kind = "password", username = name } }
+    end,
+    effects = { "lockout" },
+    run = function(c, call, request)
+      guard.send(c, request)
       if not call.global.json then
-        print("changed the password of " .. name)
+        print("changed the password of " .. call.args[1])
       end
     end,
   }
@@ -264,16 +222,20 @@ return function(verb, kit)
   verb{
     name = "users delete",
     args = { "NAME" },
-    options = { changes.DRY_RUN },
     about = "Delete a user; only admins can then change their topics",
     example = "veena users delete ann",
-    run = function(c, call)
+    request = function(_, call)
       local name = call.args[1]
-      logins.warn_of_users(c, "user", function(login) return login.username == name end)
-      changes.remove(c, call, user_path(name), {
-        confirm = kit.confirm, question = ("delete user %q?"):format(name),
-        what = "deleting user " .. name, done = "deleted " .. name,
-      })
+      return { method = "DELETE", path = user_path(name), what = "deleting user " .. name,
+        question = ("delete user %q?"):format(name), show_dry_run = changes.show_fallout,
+        credentials = { kind = "user", username = name } }
+    end,
+    effects = { "lockout" },
+    run = function(c, call, request)
+      local body, answer = guard.send(c, request)
+      output.answer(call, body, answer, function()
+        print("deleted " .. call.args[1])
+      end)
     end,
   }
 end

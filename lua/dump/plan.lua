@@ -16,6 +16,7 @@ local spec = require "veena.spec"
 ---@field path string?
 ---@field body any
 ---@field topic string? set if the request may stop writes to that topic
+---@field relabels string? the topic whose labels the request changes
 ---@field policy string? the kind, if the request changes a policy
 ---@field restores (table|integer)? that policy as it will be; see veena.PolicyChange
 
@@ -164,7 +165,7 @@ function PLANNERS.topic(p, want, have)
     -- The id protects a topic that was recreated in the meantime.
     add(p, "topics", want, { what = ("alter topic %s: %s"):format(want.name, format.encode(body)), method = "PATCH",
       path = client.path(client.topic_path(want.name), { id = p.topic_ids[want.name] }), body = body,
-      topic = changes.may_stop_writes("PATCH", body) and want.name or nil })
+      topic = changes.may_stop_writes("PATCH", body) and want.name or nil, relabels = body.labels and want.name })
     return rules.check("topic_alter", json.encode(body)) or check_topic(p, base, body)
   end
 end

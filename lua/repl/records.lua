@@ -2,10 +2,10 @@
 
 local EXIT = require "veena.exit_codes"
 local arguments = require "veena.repl.arguments"
-local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local command = require "veena.command"
 local desired = require "veena.commands.desired_state"
+local guard = require "veena.commands.guard"
 local http = require "veena.http"
 local json = require "veena.json"
 local options = require "veena.options"
@@ -247,12 +247,18 @@ local function alter_topic(c, name, change, ...)
   if desired.trim_topic_change(c, name, body) then
     return not is_dry_run
   end
-  local request = { method = "PATCH", path = path, body = is_text and change or body }
-  changes.confirm_outage(c, call, request)
-  if is_dry_run then
-    changes.asker(changes.show_would)(c, call, "PATCH", path, request.body, "altering topic " .. name)
-  else
-    changes.show_warnings((c:call("PATCH", path, request.body)))
+  local request = { method = "PATCH", path = path, body = body, what = "altering topic " .. name,
+    may_stop_writes = true }
+  local fields = body
+  if is_text then
+    request.body = change
+    fields = json.decode(change)
+  end
+  if type(fields) == "table" and type(fields.labels) == "table" then
+    request.state = { topic_labels = { [name] = fields.labels } }
+  end
+  if guard.admit(c, call, verb.effects, request) then
+    guard.send(c, request)
   end
   return not is_dry_run
 end

@@ -32,6 +32,7 @@ local sample_topic = require("veena.spec.requests").new_topic
 local PARTITIONS_MAX = 4096
 local MODULES_MAX = 32
 local SCENARIO_MEMBERS_MAX = 1000
+local CORDONS_MAX = 16
 local REVIEW_MS = 1500 -- for a simulation and the trial of faults together: half of what a request may take
 local FAULT_TRIAL_MIN_MS = 300
 
@@ -312,7 +313,7 @@ end
 local FIELDS = {
   source = "string", lib = "table", topic = "any", partitions = "table", member = "any", assignment = "any",
   old = "any", new = "any", request = "table", passes = "number", view = "boolean", params = "table",
-  page_token = "string", simulate = "table", show_params = "boolean", kinds = "table",
+  page_token = "string", simulate = "table", show_params = "boolean", kinds = "table", side_effects = "table",
 }
 
 local function check_size(name, list, max)
@@ -330,13 +331,14 @@ local function check(args)
     local want = FIELDS[name]
     if not want then
       error(("unknown field '%s'; expected source, lib, topic, partitions, member, assignment, old, new, request, " ..
-        "params, passes, view, page_token, simulate, show_params or kinds"):format(name), 0)
+        "params, passes, view, page_token, simulate, side_effects, show_params or kinds"):format(name), 0)
     elseif want ~= "any" and type(value) ~= want then
       error(("%s: expected a %s, got a %s"):format(name, want, type(value)), 0)
     end
   end
   check_size("lib", args.lib, MODULES_MAX)
   check_size("partitions", args.partitions, PARTITIONS_MAX)
+  check_size("side_effects.cordoned", (args.side_effects or {}).cordoned, CORDONS_MAX)
   for name, list in pairs(args.simulate or {}) do
     check_size("simulate." .. name, list, SCENARIO_MEMBERS_MAX)
   end
@@ -426,7 +428,7 @@ local function without_intents(veena, c, fields)
     index = c.index }, fields, {})
 end
 
-local function simulate(texts, c, kind, policy, scenario, groups)
+local function load_simulated(texts, c, kind, policy)
   local policies = {}
   for _, name in ipairs{ "placement", "rebalance", "liveness", "failover", "layout" } do
     policies[name] = name == kind and policy or texts[name] and load(c, name, texts[name], {})
@@ -434,7 +436,12 @@ local function simulate(texts, c, kind, policy, scenario, groups)
   if not policies[kind] then
     error("simulate: only layout, placement, rebalance, liveness and failover can be simulated", 0)
   end
-  local report = run(kind, (require "veena.spec.preview"), policies, c, scenario, groups)
+  return policies
+end
+
+local function simulate(texts, c, kind, policy, scenario, groups)
+  local policies = load_simulated(texts, c, kind, policy)
+  local report = run(kind, require("veena.spec.preview").simulate, policies, c, scenario, groups)
   local findings = advice.after_simulation(policies, report)
   return report, findings, policies
 end
@@ -516,7 +523,7 @@ end
 -- Copying takes time, so a trial that changes nothing reads the leader's own state.
 local function list_groups(veena, c, args, settings)
   local groups = veena.worker_groups(c)
-  if next(settings) or args.simulate or (args.passes or 1) > 1 then
+  if next(settings) or args.simulate or args.side_effects or (args.passes or 1) > 1 then
     for i, group in ipairs(groups) do
       groups[i] = workers.copy(group, settings)
     end
@@ -553,7 +560,13 @@ function ask.try(veena, texts, c, kind, args, _, records_engine, file_modules)
   end
   local groups = list_groups(veena, c, args, settings)
   c = next(settings) and c:with{ settings = settings } or c
-  if args.simulate then
+  if args.side_effects then
+    local policies = load_simulated(texts, c, kind, policy)
+    local found = run(kind, require("veena.spec.preview").side_effects, policies, c, args.side_effects, groups)
+    warning_records.add(warnings, "missing_reports", { advice.missing_reports(c) })
+    local fields = { side_effects = found, ms = veena.now_ms() - began }
+    return with_warnings(veena, without_intents(veena, c, fields), warnings)
+  elseif args.simulate then
     local report, findings, policies = simulate(texts, c, kind, policy, args.simulate, groups)
     warning_records.add(warnings, "missing_reports", { advice.missing_reports(c) })
     add_all(warnings, findings)

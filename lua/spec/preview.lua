@@ -1,10 +1,14 @@
--- Run veena.simulate on the leader, for the `simulate` field of a trial run. The leader's own passes wait meanwhile, so
--- both the cluster's size and the time are limited. `veena simulate` runs on the client and has neither limit.
+-- Simulate on the leader, for the fields `simulate` and `side_effects` of a trial run. The leader's own passes wait
+-- meanwhile, so both the cluster's size and the time are limited. `veena simulate` runs on the client and has neither
+-- limit.
 
 local controller = require "veena.spec.controller"
 local labels = require "veena.spec.labels"
+local side_effects = require "veena.spec.side_effects"
 local veena = require "veena.spec"
 local workers = require "veena.spec.workers"
+
+local preview = {}
 
 local PARTITIONS_MAX = 10000
 local REBALANCE_MS = 1000 -- no pass starts after this
@@ -44,7 +48,10 @@ local function validate(scenario)
   end
 end
 
-local function check_size(c)
+---Returns the cluster to simulate on. A preview ignores a recovery hold, and a description has none.
+---@param c table
+---@return table
+local function prepare(c)
   local partitions = 0
   for topic in c:topics() do
     partitions = partitions + topic.partitions
@@ -52,6 +59,10 @@ local function check_size(c)
       error(("the leader simulates at most %d partitions; run `veena simulate` instead"):format(PARTITIONS_MAX), 0)
     end
   end
+  if controller.has_recovery_hold(c) then
+    return veena.cluster(veena.json(veena.describe(c)))
+  end
+  return c
 end
 
 ---Copies into a list that stays a JSON array when it is empty.
@@ -84,13 +95,10 @@ end
 ---@param scenario veena.Scenario
 ---@param groups table[] the test clusters of the workers
 ---@return table report
-return function(policies, c, scenario, groups)
+function preview.simulate(policies, c, scenario, groups)
   validate(scenario)
-  check_size(c)
   scenario.deadline_ms = veena.now_ms() + REBALANCE_MS
-  if controller.has_recovery_hold(c) then -- A preview ignores the hold, and a description has none.
-    c = veena.cluster(veena.json(veena.describe(c)))
-  end
+  c = prepare(c)
   local report = workers.simulate(policies, c, groups, scenario)
   shorten(report)
   for _, part in ipairs(report.workers or {}) do
@@ -98,3 +106,34 @@ return function(policies, c, scenario, groups)
   end
   return report
 end
+
+---@param change table
+local function validate_change(change)
+  for name, value in pairs(change) do
+    local is_valid = name == "resume" and type(value) == "string" and veena.kinds[value] ~= nil
+    if name == "cordoned" and type(value) == "table" then
+      is_valid = true
+      for id, is_cordoned in pairs(value) do
+        is_valid = is_valid and type(id) == "string" and type(is_cordoned) == "boolean"
+      end
+    end
+    if not is_valid then
+      error("side_effects: expected `cordoned` with true or false by member id, or `resume` with a policy kind", 0)
+    end
+  end
+end
+
+---@param policies table<string, userdata> by kind
+---@param c table cluster
+---@param change veena.StateChange
+---@param groups table[] the test clusters of the workers
+---@return table report
+function preview.side_effects(policies, c, change, groups)
+  validate_change(change)
+  local deadline_ms = veena.now_ms() + 2 * REBALANCE_MS -- Each run may take half of the time that is left.
+  local found = side_effects.find(policies, prepare(c), groups, change, deadline_ms)
+  return { moves = json_list(found.moves, LISTED_MAX), move_count = #found.moves, complete = found.is_complete,
+    leader_changes = found.leader_changes }
+end
+
+return preview

@@ -26,11 +26,12 @@ local veena = require "veena.spec"
 ---@field passes? integer
 ---@field deadline_ms? number no further pass starts after this value of veena.now_ms()
 ---@field progress? fun(changes: integer)
+---@field paused? string a kind of policy that does not run
 ---@field skips_scores? boolean the report lacks `before` and `after`, for a caller that has its own
 
 local FIELDS = { add = true, tags = true, drain = true, fail = true, wait_s = true, passes = true, progress = true,
   deadline_ms = true, brokers = true, mute = true, run_s = true, slow = true, crash = true, stop = true,
-  restart = true, down_s = true, labels = true, topic_labels = true, skips_scores = true }
+  restart = true, down_s = true, labels = true, topic_labels = true, skips_scores = true, paused = true }
 local DOWN_S = 10
 
 ---Each new member is an empty twin of a member in the site that has the fewest.
@@ -167,9 +168,10 @@ local function detect_failures(run, has_servers)
   local c = run.cluster
   local timeout_s = #run.silent > 0 and math.max(c:setting("dead_after_s"), c:setting("failover_after_s")) + 1 or 0
   if has_servers then
+    local was_paused = run.paused.placement
     run.paused.placement = true
     wait(run, timeout_s)
-    run.paused.placement = nil
+    run.paused.placement = was_paused
   else
     c:after({ seconds = timeout_s, silent = run.silent }, true)
   end
@@ -229,6 +231,9 @@ return function(policies, c, scenario)
   report.stopped, report.restarted = selected.stop, selected.restart
   report.quorum = has_quorum(c, selected.fail, selected.stop, selected.restart)
   run.deadline_ms = scenario.deadline_ms
+  if scenario.paused then
+    run.paused[scenario.paused] = true
+  end
   for _, id in ipairs(selected.slow) do
     run.slow[id] = nil
     table.insert(run.slow, id)

@@ -128,7 +128,7 @@ end
 ---@param c table cluster
 ---@param name string
 ---@return boolean
-local function has_topic(c, name)
+function workers.has_topic(c, name)
   local first = c:topics(name)() -- c:topic also finds the topics of other fleets.
   return first ~= nil and first.name == name
 end
@@ -146,7 +146,8 @@ local function share_labels(brokers, groups, scenario)
     for name, change in pairs(scenario[field] or {}) do
       local is_used = false
       for i, c in ipairs(clusters) do
-        if field == "labels" and selectors.match(c, name)[1] or field == "topic_labels" and has_topic(c, name) then
+        local is_member = field == "labels" and selectors.match(c, name)[1]
+        if is_member or field == "topic_labels" and workers.has_topic(c, name) then
           shares[i][field][name] = change
           is_used = true
         end

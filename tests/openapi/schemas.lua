@@ -157,7 +157,8 @@ return {
 	policy_version = "version:uint source sha256? engine? author at:int note copy_of?:uint lib:string[] params?:any{}",
 	policy_try = [[source? kinds?:string{} lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}
 		assignment?:string|any{} old?:json_schema new?:json_schema request?:any{} passes?:uint view?:bool
-		page_token? params?:any{} show_params?:bool simulate?:scenario]],
+		page_token? params?:any{} show_params?:bool simulate?:scenario side_effects?:state_change]],
+	state_change = "cordoned?:bool{} resume?:policy_kind",
 	scenario = [[add?:uint drain?:string[] fail?:string[] stop?:string[] restart?:string[]
 		labels?:label_change{} topic_labels?:label_change{}]],
 	label_change = "label_value{}",
@@ -165,7 +166,10 @@ return {
 	policy_trial = [[intents:trial_intent[] refused:trial_refusal[] logs:string[] reason? instructions:uint index:uint
 		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[]
 		params?:any{} defaults?:any{} simulation?:any{} worker_page_tokens?:string[] offline?:bool
-		summary? warning_details?:policy_warning[] not_called? file_modules?:string{} fault_trial?:fault_trial]],
+		summary? warning_details?:policy_warning[] not_called? file_modules?:string{} fault_trial?:fault_trial
+		side_effects?:side_effects]],
+	side_effects = "moves:caused_move[] move_count:uint leader_changes:uint complete:bool",
+	caused_move = "topic partition:uint from? to bytes?:number reason? is_shard?:bool",
 	fault_trial = "members:fault_verdicts[] untried:uint",
 	fault_verdicts = "member silent slow crashed stopped",
 	trial_intent = "+policy_intent pass?:uint",

@@ -238,6 +238,7 @@ local KIT = [[
 ---@field passes? integer
 ---@field brokers? spec.BrokerOptions
 ---@field mute? spec.Selectors
+---@field paused? spec.Kind a policy that does not run
 ---@field run_s? number
 
 ---@class spec.BrokerOptions

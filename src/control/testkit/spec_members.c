@@ -168,10 +168,12 @@ void spec_add_member(lua_State *L, struct spec_cluster *c)
 	const bool is_broker = registers && !spec_field_flag(L, extra_at, "beside", false);
 	const struct str kind =
 	    spec_field_text(L, c, extra_at, "kind", is_broker ? MEMBER_KIND_BROKER : MEMBER_KIND_SERVER);
+	/* A cordon hides whether the member offers to take partitions. It is assumed to, so that an uncordon works. */
+	const struct cmd_member_cordon cordon = { m.id, spec_field_flag(L, extra_at, "cordoned", false) };
 	const struct member_extra x = {
 		.id = m.id,
 		.kind = kind,
-		.placeable = is_avoided || spec_field_flag(L, extra_at, "placeable", true) ||
+		.placeable = is_avoided || cordon.cordoned || spec_field_flag(L, extra_at, "placeable", true) ||
 		             spec_field_flag(L, extra_at, "last_resort", false),
 		.tags = spec_field_map(L, c, extra_at, "tags"),
 	};
@@ -182,7 +184,6 @@ void spec_add_member(lua_State *L, struct spec_cluster *c)
 	const struct cmd_member_labels labels = { m.id, spec_field_map(L, c, extra_at, "labels") };
 	if (labels.labels.count)
 		spec_add_command(L, c, CMD_MEMBER_LABELS, &labels);
-	const struct cmd_member_cordon cordon = { m.id, spec_field_flag(L, extra_at, "cordoned", false) };
 	if (cordon.cordoned || c->follows)
 		spec_add_command(L, c, CMD_MEMBER_CORDON, &cordon);
 	add_maintenance(L, c, extra_at, m.id);

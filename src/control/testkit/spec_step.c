@@ -15,6 +15,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/move_causes.h"
 #include "fsm/partitions/placements.h"
+#include "fsm/serving/withheld.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "model/records.h"
@@ -316,6 +317,23 @@ int spec_label(lua_State *L)
 		add_labels(L, c);
 		lua_settop(L, STEP_ARGS);
 	}
+	spec_apply_added(L, c);
+	return 0;
+}
+
+/* As on a server, an uncordon also ends the measures that the liveness policy has taken against the member. */
+int spec_cordon(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, 1);
+	const struct cmd_member_cordon cordon = { str_of(luaL_checkstring(L, 2)), lua_toboolean(L, 3) };
+	struct fsm_member_extra x;
+	if (c->is_borrowed)
+		return luaL_error(L, "cannot modify a node's live state");
+	if (fsm_get_member_extra(c->view.txn, cordon.id, &x) != 0)
+		return luaL_error(L, "the cluster has no member '%s'", cordon.id.p);
+	if (!cordon.cordoned && fsm_measures_pardon(&x.observed))
+		fsm_add_withhold(&c->builder, cordon.id, &x.observed, fsm_get_format(c->view.txn) < FSM_FORMAT_5);
+	spec_add_command(L, c, CMD_MEMBER_CORDON, &cordon);
 	spec_apply_added(L, c);
 	return 0;
 }

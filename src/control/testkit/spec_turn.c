@@ -292,6 +292,7 @@ static LUA_JUMPS int open_controller(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
 		{ "copy", spec_copy },
+		{ "cordon", spec_cordon },
 		{ "count_partitions", spec_count_partitions },
 		{ "disable_shortcuts", disable_shortcuts },
 		{ "dismiss_workers", dismiss_workers },

@@ -7,6 +7,7 @@ import { isDown } from "./widgets.js";
 
 /** @typedef {import("./dialog.js").Action} Action @typedef {import("./dialog.js").Preview} Preview */
 
+const MOVES_SHOWN = 5;
 const DURATIONS = [["900", "15 minutes"], ["3600", "1 hour"], ["14400", "4 hours"], ["86400", "24 hours"]];
 
 /** @param {string} text @param {string | false} [warning] @returns {Promise<Preview>} */
@@ -30,6 +31,34 @@ async function dryRun(parts, query, body, describe) {
   return { allowed: result.would, notes };
 }
 
+/**
+ * Adds the moves that a change would cause. A review that fails says so, and does not prevent the change.
+ * @param {string} text @param {{cordoned?: Record<string, boolean>, resume?: string}} change
+ * @returns {Promise<Preview>}
+ */
+async function explainMoves(text, change) {
+  const preview = await explain(text);
+  try {
+    const { data } = await request("POST", "policies/rebalance/try", { side_effects: change });
+    /** @type {Api.SideEffects} */
+    const { moves, move_count: total, complete } = data.side_effects;
+    const listed = moves.slice(0, MOVES_SHOWN)
+      .map(({ topic, partition, from, to }) => `${topic}/${partition}${from ? ` from ${from}` : ""} to ${to}`);
+    if (total > listed.length) listed.push("…");
+    if (total > 0) {
+      preview.notes.push(["warn",
+        `This causes ${complete ? "" : "at least "}${plural(total, "move")}: ${listed.join(", ")}`]);
+    } else if (!complete) {
+      throw new Error("the simulation did not come to rest in time");
+    }
+    for (const warning of data.warnings ?? []) preview.notes.push(["warn", warning]);
+  } catch (error) {
+    const reason = error instanceof Error ? error.message : String(error);
+    preview.notes.push(["warn", `Could not check which replicas would move: ${reason}`]);
+  }
+  return preview;
+}
+
 /** @param {string} done @param {string} method @param {(string | number)[]} parts @param {object} [body] @param {Query} [query] */
 async function send(done, method, parts, body, query) {
   await request(method, buildPath(parts, query), body);
@@ -43,9 +72,10 @@ export function cordon({ id, cordoned, replicas, owned_partitions: leaders }) {
   const label = cordoned ? "Uncordon" : "Cordon";
   return {
     label, title: `${label} ${id}`,
-    preview: () => explain(cordoned ? `${id} can get new partitions and leaderships again.`
+    preview: () => explainMoves(cordoned ? `${id} can get new partitions and leaderships again.`
       : `${id} gets no new partitions, and keeps its ${plural(replicas, "replica")}. Of its `
-        + `${plural(leaders, "leadership")}, the rebalance moves those that another replica can take.`),
+        + `${plural(leaders, "leadership")}, the rebalance moves those that another replica can take.`,
+    { cordoned: { [id]: !cordoned } }),
     run: () => send(`${id} is ${label.toLowerCase()}ed.`, "PATCH", ["cluster", "members", id],
       { placeable: Boolean(cordoned) }),
   };
@@ -139,7 +169,7 @@ const PAUSE_EFFECTS = {
 export function pause(kind, paused) {
   return paused ? {
     label: `Resume ${kind}`, title: `Resume the ${kind} policy`,
-    preview: () => explain(`The ${kind} policy runs again at once.`),
+    preview: () => explainMoves(`The ${kind} policy runs again at once.`, { resume: kind }),
     run: () => send(`The ${kind} policy is running.`, "POST", ["control", kind, "resume"]),
   } : {
     label: `Pause ${kind}`, title: `Pause the ${kind} policy`,

@@ -51,6 +51,9 @@ declare namespace Api {
   }
   interface Warning { code: string; message: string; advisory?: boolean }
   interface HasWarnings { warnings?: string[]; warning_details?: Warning[] }
+  interface SideEffects {
+    moves: { topic: string; partition: number; from?: string; to: string }[]; move_count: number; complete: boolean;
+  }
   interface DryRun {
     would: boolean; intents: HasWarnings[]; reasons: { message: string }[]; warnings?: string[];
     replicas?: number; bytes?: number;

@@ -4,6 +4,7 @@
 local client = require "veena.client"
 local help = require "veena.help"
 local json = require "veena.json"
+local offline = require "veena.offline"
 local options = require "veena.options"
 local repl = require "veena.repl"
 local terminal = require "veena.terminal"
@@ -23,6 +24,8 @@ local ARGUMENTS = {
 	["policy rollback"] = "rebalance", ["policy undo"] = "2", ["moves abort"] = "--all", elect = "orders/3",
 	["recovery adopt"] = "", load = "cluster.jsonl", import = "fsm.db --data imported", leader = "orders/3 b8",
 	["children attach"] = "orders audit", ["children detach"] = "orders copy", ["moves set"] = "orders/3 b8",
+	recover = "--data stopped --id n1 --yes", ["policy edit"] = "drain drain.lua --no-check",
+	["users passwd"] = "ann --user-password-file password",
 }
 
 -- A write is noted, and never sent.
@@ -35,7 +38,20 @@ function client.exchange(c, method, path, body)
 		has_written = true
 		client.fail(1, "a write")
 	end
-	return exchange(c, method, path, body)
+	local response, kind, message = exchange(c, method, path, body)
+	if response and path:find("^/v1/why/") then -- This gives `topics accept-loss` something to accept.
+		response.body = response.body:gsub('"partition":', '"records_lost_on":"b7",%0')
+	end
+	return response, kind, message
+end
+
+local recover = offline.recover
+function offline.recover(o)
+	if not o.look then
+		has_written = true
+		client.fail(1, "a write")
+	end
+	return recover(o)
 end
 
 local function write_file(text)

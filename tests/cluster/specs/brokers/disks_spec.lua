@@ -233,6 +233,7 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			f:start("b1")
 			f:wait_health("t/0, on b1, has lost records %(and 1 other partition%)")
 			eventually("why explains it", function() return f.sh:ok("veena why t/0"):find("accept%-loss t/0") end)
+			f.sh:ok("veena topics accept-loss t --dry-run", "would accept the loss in t/0")
 			f.sh:ok("veena topics accept-loss t", "accepted the loss in t/0")
 			f.sh:ok("veena topics accept-loss t/0", "no loss")
 			f:wait_health("u/0, on b1, has lost records;")

@@ -11,14 +11,16 @@ describe("a dry run", function()
 	local function changes_nothing(c, mode)
 		local sh, node = shell(c), c:leader()
 		node:stop()
-		sh:ok("veena export --drop --data n1 fsm.db")
+		sh:ok("veena export --drop --data n1 fsm.db && cp -r n1 stopped")
 		node:start():wait_ready()
 		Fleet.build(c, { timeouts = false, settings = { failover_after_s = 600 }, brokers = { "b7" } })
 		sh:ok("veena topics create orders --partitions 4 && veena topics create audit --partitions 4 && "
 			.. "veena topics create copy --parent orders && veena policy set rebalance tolerance=0.2 && "
 			.. "veena policy set rebalance tolerance=0.3")
 		sh:ok("(veena policy show drain; echo '-- changed') >drain.lua")
+		sh:ok("umask 077; echo secret >password; veena users create ann --user-password-file password")
 		sh:write("cluster.jsonl", '{"kind":"topic","name":"loaded"}\n')
+		sh.variables = sh.variables .. " VISUAL=true"
 		local before = sh:ok("veena log")
 		local checked = 0
 		for part = 1, 6 do
@@ -27,7 +29,7 @@ describe("a dry run", function()
 				.. " || { tail -n 5 errors; false; }")
 			checked = checked + summary:match("(%d+) commands\n$")
 		end
-		assert.is_true(checked >= 32)
+		assert.is_true(checked >= 44)
 		assert.equal(before, sh:ok("veena log"))
 	end
 

@@ -258,6 +258,8 @@ describe("recovery", function()
 		local words = { "recover", "--data", left.data, "--id", left.id }
 		local code, text = veena(c, table.unpack(words))
 		assert(code == 2 and text:find("at index", 1, true) and text:find("--yes", 1, true), text)
+		code, text = veena(c, "recover", "--dry-run", table.unpack(words, 2))
+		assert(code == 0 and text:find("would start a new cluster at index", 1, true), text)
 		code, text = veena(c, "--yes", "recover", "--data", left.data, "--id", "another")
 		assert(code == 1 and text:find('belongs to node "' .. left.id, 1, true), text)
 		local refused = 0

@@ -1,0 +1,130 @@
+-- Find the live brokers and workers that a change of credentials would lock out.
+
+local client = require "veena.client"
+local grants = require "veena.commands.grants"
+
+local NAMES_SHOWN = 5
+
+---@class veena.CredentialChange
+---@field kind "grants"|"password"|"user"|"token" what is replaced or removed
+---@field username? string
+---@field token_id? string
+---@field grants? veena.Grant[] the new ones
+
+---@class veena.Login a record of GET /v1/logins
+---@field member string
+---@field live boolean
+---@field username string
+---@field token_id? string
+---@field problem? string
+
+---A token outlives its user's password. A login that is already refused loses nothing by new grants.
+---@param login veena.Login
+---@param change veena.CredentialChange
+---@return boolean
+local function is_concerned(login, change)
+  if change.kind == "token" then
+    return login.token_id == change.token_id
+  elseif login.username ~= change.username then
+    return false
+  elseif change.kind == "password" then
+    return login.token_id == nil
+  end
+  return change.kind == "user" or login.problem == nil
+end
+
+---The server's rule is find_missing_grant in src/service/auth/logins.c.
+---@param given veena.Grant[]
+---@param member table
+---@return boolean
+local function may_serve(given, member)
+  if grants.covers(given, "admin") then
+    return true
+  elseif member.kind ~= "worker" then
+    return grants.covers(given, "member", member.id)
+  end
+  for _, topic in ipairs(member.topics or {}) do
+    if not grants.covers(given, "work", topic) then
+      return false
+    end
+  end
+  return true
+end
+
+---@param ids string[]
+---@param noun string
+---@return string such as "2 live brokers (b1, b2)"
+local function describe(ids, noun)
+  local names = table.concat(ids, ", ", 1, math.min(#ids, NAMES_SHOWN))
+  if #ids > NAMES_SHOWN then
+    names = names .. ", ..."
+  end
+  if #ids > 1 then
+    noun = noun .. "s"
+  end
+  return ("%d live %s (%s)"):format(#ids, noun, names)
+end
+
+---Users may change their own password without the right to list logins, and early releases do not record any. Only a
+---dry run reports that.
+---@param c table
+---@param call table
+---@return veena.Login[]
+local function read_logins(c, call)
+  local body, failure = client.try(c.call, c, "GET", client.path("/v1/logins", { consistency = "leader" }))
+  if body then
+    return body.logins
+  end
+  local status = failure and failure.answer and failure.answer.status
+  if call.options["dry-run"] or (status ~= 403 and status ~= 404) then
+    error(failure, 0)
+  end
+  return {}
+end
+
+---@param c table
+---@param call table
+---@param change veena.CredentialChange
+---@return string? members such as "2 live brokers (b1, b2) and 1 live worker (w-...)"
+local function describe_locked_out(c, call, change)
+  local is_listed = {}
+  for _, login in ipairs(read_logins(c, call)) do
+    if login.live and is_concerned(login, change) then
+      is_listed[login.member] = true
+    end
+  end
+  if not next(is_listed) then
+    return nil
+  end
+  local ids = { broker = {}, worker = {} }
+  for _, member in ipairs(c:call("GET", client.path("/v1/cluster/members", { consistency = "leader" })).members) do
+    if is_listed[member.id] and not (change.grants and may_serve(change.grants, member)) then
+      table.insert(ids[member.kind] or ids.broker, member.id)
+    end
+  end
+  local parts = {}
+  for _, noun in ipairs{ "broker", "worker" } do
+    if ids[noun][1] then
+      table.insert(parts, describe(ids[noun], noun))
+    end
+  end
+  return parts[1] and table.concat(parts, " and ")
+end
+
+---@type veena.Reviewer
+return {
+  subject = "which members would be locked out",
+  find = function(c, call, request)
+    local change = request.credentials
+    local members = change and describe_locked_out(c, call, change)
+    if not (change and members) then
+      return {}
+    end
+    local message = ("after this change, %s can no longer log in, and will stop serving; see `veena logins`")
+      :format(members)
+    if change.kind == "user" or change.kind == "token" then
+      message = ("this %s is in use by %s; without a new login, they stop serving"):format(change.kind, members)
+    end
+    return { { code = "lockout", message = message, asks = "person" } }
+  end,
+}

@@ -1,0 +1,228 @@
+-- Show the side effects of a change before it is sent, and ask a person whether to go on.
+--
+-- A guarded command declares `request`, which builds its change, and `effects`, the modules in commands/effects/ that
+-- review it. Its `run` gets the request as a third argument, and sends it. A dry run never reaches `run`.
+
+local audience = require "veena.audience"
+local changes = require "veena.commands.dry_run"
+local client = require "veena.client"
+local json = require "veena.json"
+local output = require "veena.output"
+local progress = require "veena.progress"
+local term = require "veena.term"
+local terminal = require "veena.terminal"
+
+local guard = {}
+
+local LIMIT_S = 3 -- for one review, so that an urgent change is not held up
+local ATTEMPTS = 5 -- of a change that conflicts with another client's
+
+---@class veena.Request
+---@field method string
+---@field path string
+---@field body? table|string
+---@field what string such as "cordoning b1"
+---@field etag? string the request applies only to this version of its record, and is built again after a conflict
+---@field question? string asked on any terminal, whatever the effects. A script needs --yes.
+---@field show_dry_run? fun(result: table, what: string)
+---@field credentials? veena.CredentialChange for effects/lockout.lua
+---@field state? veena.StateChange for effects/moves.lua
+---@field may_stop_writes? boolean for effects/outage.lua
+
+---@class veena.Effect
+---@field code string
+---@field message string
+---@field asks? "person"|"terminal" who gets a question. Only questions that 0.6.0 had may stop a script on a terminal.
+
+---@class veena.Reviewer a module in commands/effects/
+---@field subject string completes "could not check"
+---@field find fun(c: table, call: table, request: veena.Request, deadline: number): veena.Effect[]
+---@field has_no_time_limit? boolean
+
+---Runs a reviewer within LIMIT_S, or --timeout if that is shorter. Its time does not count towards --timeout.
+---@param reviewer veena.Reviewer
+---@param c table
+---@param call table
+---@param request veena.Request
+---@return veena.Effect[]
+local function find_in_time(reviewer, c, call, request)
+  if reviewer.has_no_time_limit then
+    return reviewer.find(c, call, request, math.huge)
+  end
+  c:password()
+  local began = term.monotonic()
+  local clock = c.global.clock
+  local limit_ms = 1000 * LIMIT_S
+  if (c.global.timeout or 0) > 0 then
+    limit_ms = math.min(limit_ms, c.global.timeout)
+  end
+  local _ <close> = terminal.override(c.global, "timeout", limit_ms)
+  local _ <close> = terminal.override(c.global, "clock", { deadline = began + limit_ms / 1000 })
+  local _ <close> = setmetatable({}, { __close = function()
+    progress.finish()
+    if clock and clock.deadline then
+      clock.deadline = clock.deadline + term.monotonic() - began
+    end
+  end })
+  local ok, result = pcall(reviewer.find, c, call, request, began + limit_ms / 1000)
+  if ok then
+    return result
+  elseif type(result) == "table" and not result.interrupted and term.monotonic() - began >= limit_ms / 1000 - 0.2 then
+    client.fail(result.exit, ("the review took longer than %s"):format(output.duration_ms(limit_ms)))
+  end
+  error(result, 0)
+end
+
+---A review that fails blocks nothing. A rejected login fails the command, since a second attempt would only count
+---against the user's limit.
+---@param reviewer veena.Reviewer
+---@param c table
+---@param call table
+---@param request veena.Request
+---@return veena.Effect[]
+local function find(reviewer, c, call, request)
+  local ok, result = pcall(find_in_time, reviewer, c, call, request)
+  if ok then
+    return result
+  end
+  local problem = result
+  if type(result) == "table" then
+    if result.interrupted or result.answer and result.answer.status == 401 then
+      error(result, 0)
+    end
+    problem = result.message
+  end
+  return { { code = "not_reviewed", message = ("could not check %s: %s"):format(reviewer.subject, problem) } }
+end
+
+---Warns of the request's effects on standard error, and fails unless the questions that they raise are confirmed.
+---@param c table
+---@param call table
+---@param names string[] modules in commands/effects/
+---@param request veena.Request
+---@return veena.Effect[]
+function guard.review(c, call, names, request)
+  local effects = {}
+  for _, name in ipairs(names) do
+    local found = find(require("veena.commands.effects." .. name), c, call, request)
+    table.move(found, 1, #found, #effects + 1, effects)
+  end
+  local question = request.question
+  for _, effect in ipairs(effects) do
+    if effect.asks == "terminal" then
+      question = output.clean(effect.message) .. "; continue?"
+    else
+      io.stdout:flush()
+      io.stderr:write("veena: warning: ", output.clean(effect.message), "\n")
+    end
+    if effect.asks == "person" and not question and audience.is_person() then
+      question = "continue?"
+    end
+  end
+  if question then
+    changes.confirm(call, question)
+  end
+  return effects
+end
+
+---Every release rejects a query parameter that a route lacks, so an older server changes nothing either.
+---@param c table
+---@param request veena.Request
+---@return table result
+---@return table response
+local function send_dry_run(c, request)
+  local ok, result, response = pcall(changes.send, c, request.method, request.path, request.body, true)
+  if ok then
+    return result, response
+  end
+  local refusal = type(result) == "table" and result.code == "bad_parameter" and json.decode(result.answer.body)
+  if not (refusal and refusal.field == "dry_run") then
+    error(result, 0)
+  end
+  result = { dry_run = true, would = true, validated = false, intents = json.array{}, reasons = json.array{} }
+  return result, { method = request.method, body = json.encode(result) .. "\n" }
+end
+
+---@param c table
+---@param call table
+---@param names string[]
+---@param request veena.Request
+local function dry_run(c, call, names, request)
+  local result, response = send_dry_run(c, request)
+  changes.show_warnings(result)
+  local effects = {}
+  if result.would then
+    effects = guard.review(c, call, names, request)
+  end
+  if effects[1] then
+    result.effects = {}
+    for i, effect in ipairs(effects) do
+      result.effects[i] = { code = effect.code, message = effect.message }
+    end
+    response = { method = request.method, body = json.encode(result) .. "\n" }
+  end
+  output.answer(call, result, response, function()
+    if result.validated == false then
+      print(request.what .. " was not validated, because the server is older than 0.7.0; nothing was changed")
+    else
+      (request.show_dry_run or changes.show_would)(result, request.what)
+    end
+  end)
+end
+
+---Reviews a request. With --dry-run it also reports the result, and the caller must not send the request.
+---@param c table
+---@param call table
+---@param names string[] modules in commands/effects/
+---@param request veena.Request
+---@return boolean may_send
+function guard.admit(c, call, names, request)
+  if call.options["dry-run"] then
+    dry_run(c, call, names, request)
+    return false
+  end
+  guard.review(c, call, names, request)
+  return true
+end
+
+---@param c table
+---@param request veena.Request
+---@return table? body
+---@return table response
+function guard.send(c, request)
+  if request.etag then
+    c = c:if_match(request.etag)
+  end
+  local body, response = c:call(request.method, request.path, request.body)
+  changes.show_warnings(body or {})
+  return body, response
+end
+
+---Guards a command that declares `request`, and gives it --dry-run. Its `request` returns nil if nothing is left to do.
+---@param verb table
+function guard.add_to(verb)
+  local run = verb.run
+  if not verb.request then
+    return
+  end
+  verb.options = { table.unpack(verb.options or {}) }
+  table.insert(verb.options, changes.DRY_RUN)
+  function verb.run(c, call)
+    for attempt = 1, ATTEMPTS do
+      local request = verb.request(c, call)
+      if not (request and guard.admit(c, call, verb.effects, request)) then
+        return nil
+      end
+      local ok, result = pcall(run, c, call, request)
+      if ok then
+        return result
+      end
+      local is_conflict = request.etag and type(result) == "table" and result.code == "changed"
+      if not is_conflict or attempt == ATTEMPTS then
+        error(result, 0)
+      end
+    end
+  end
+end
+
+return guard

@@ -108,33 +108,43 @@ describe("workers at rest with noisy reports", function()
 end)
 
 describe("a tiny shard beside one that is too large to move", function()
-  -- The gap is about 65 and the worker has two shards, so the least load that helps is about 3.2.
-  local TINY = 1
-
-  ---Returns the moves after the load of the tiny shard has risen in a fleet at rest.
-  ---@type fun(cpu: number, noise: number): table[]
-  local function raise_load(cpu, noise)
-    local description = { members = { { id = "w1", kind = "worker" }, { id = "w2", kind = "worker" } },
-      topics = { { name = "jobs", partitions = 4 } }, assignments = {} }
-    for i, load in ipairs{ 100, 2, 20, 20 } do
-      description.assignments[i] = { topic = "jobs", partition = i - 1, owner_id = "w" .. (i + 1) // 2,
-        stats = { cpu = load } }
+  -- The gap is about 63 and the worker has two shards, so the least load that helps is about 3.1.
+  ---Returns the shards that move. With `is_balancing`, the loads of the other workers change, and cause a move.
+  ---@type fun(cpu: number, noise: number, is_balancing: boolean): table<integer, boolean>
+  local function list_moved(cpu, noise, is_balancing)
+    local description = { members = {}, topics = { { name = "jobs", partitions = 6 } }, assignments = {} }
+    for i, load in ipairs{ 100, cpu, 20, 20, 20, 20 } do
+      local id = "w" .. (i + 1) // 2
+      description.members[(i + 1) // 2] = { id = id, kind = "worker" }
+      description.assignments[i] = { topic = "jobs", partition = i - 1, owner_id = id, stats = { cpu = load } }
     end
     local policies = { rebalance = veena.shipped("rebalance", { metric = "cpu" }) }
     local workers = veena.brokers(veena.cluster(description), { noise = noise })
     workers:after{ seconds = HOUR_S }
-    assert.same({}, workers:settle(policies).moves)
-    workers:set_load("jobs", TINY, { cpu = cpu })
-    return workers:settle(policies).moves
+    if is_balancing then
+      workers:set_load("jobs", 2, { cpu = 30 })
+      workers:set_load("jobs", 3, { cpu = 10 })
+      workers:set_load("jobs", 4, { cpu = 60 })
+    end
+    local moved = {}
+    for _, move in ipairs(workers:settle(policies, { quiet_s = HOUR_S }).moves) do
+      moved[move.partition] = true
+    end
+    return moved
   end
 
-  it("stays if it is only just large enough, and its reports are noisy", function()
-    assert.same({}, raise_load(3.9, NOISE))
+  it("does not end a rest if it is too small", function()
+    assert.same({}, list_moved(2.4, NOISE, false))
   end)
 
-  it("moves if its reports are exact, or if it is clearly large enough", function()
-    for _, moves in ipairs{ raise_load(3.9, 0), raise_load(6, NOISE) } do
-      assert.same({ 1, TINY }, { #moves, moves[1].partition })
-    end
+  it("moves if it is large enough", function()
+    assert.same({ [1] = true }, list_moved(3.9, 0, false))
+    assert.same({ [1] = true }, list_moved(3.9, NOISE, false))
+  end)
+
+  it("moves with other shards if it is nearly large enough, and only if its reports are noisy", function()
+    -- The other move leaves a gap of 42, so the least load is then 2.1.
+    assert.is_true(list_moved(1.8, NOISE, true)[1])
+    assert.is_nil(list_moved(1.8, 0, true)[1])
   end)
 end)

@@ -16,7 +16,8 @@ local exchanges = {}
 ---@field value fun(p: engine.Partition): number
 ---@field threshold fun(): number the gap at which exchanges stop
 ---@field is_active fun(): boolean balancing has started
----@field may_drift fun(p: engine.Partition): boolean the fleet rests, and p's reports vary; only for replicas
+---@field is_noisy fun(p: engine.Partition): boolean p's reports vary; only for replicas
+---@field tiny_margin number the part of the least helpful load from which such a partition moves; only for replicas
 ---@field is_secondary? boolean not the sum of `metric`, which single moves even out whatever the partitions' sizes
 ---@field spare? fun(from: engine.Member, to: engine.Member): number the load that an earlier goal lets a change shift
 ---@field noisy_limit? fun(): engine.Limit? replaces `spare`; it is known once `list` has asked the earlier goals

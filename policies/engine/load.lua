@@ -25,7 +25,9 @@ local load = {}
 
 local ACTIVE_S = 30   -- A policy keeps no state, so a move this recent stands for "balancing has started".
 local CANDIDATES = 48 -- partitions of each member to combine for a further metric; a third of that in a large cluster
-local TINY_MARGIN <const> = 1.5 -- At rest, a noisy partition must be this many times the least that helps.
+-- While the fleet is balancing, a noisy partition moves from this fraction of the least load that helps. One that was
+-- just too tiny would otherwise end the rest as soon as its average drifts up.
+local TINY_MARGIN <const> = 2 / 3
 
 -- The goals that keep a margin against noise.
 local IS_LATER_BALANCE = { load = true, replicas = true, topics = true }
@@ -69,16 +71,17 @@ local function pick_by_load(plan, measure, query, margin)
   local to_scale = to[measure.scale]
   local gap = from[field] / from_scale - to[field] / to_scale
   local least = gap * from_scale / 10 / (from.singles + from.replicas)
+  local noisy_least = least * measure.tiny_margin
   local most = math.min(1.5 * gap, 2 * (gap - margin)) / (1 / from_scale + 1 / to_scale)
   local holdings = model.holdings(plan, from)
   local known = holdings.size_gaps and holdings.size_gaps[field]
   charge(plan.budget, 100)
-  if known and known.below < least and most < known.above then
+  if known and known.below < noisy_least and most < known.above then
     return nil
   elseif measure.spare and from.lightest > measure.spare(from, to) then
     return nil
   end
-  local range = pick.new_range(least, most)
+  local range = pick.new_range(noisy_least, most)
   if not measure.is_secondary then
     query.range = range
   end
@@ -87,11 +90,7 @@ local function pick_by_load(plan, measure, query, margin)
   function query.fits(p)
     local fits = pick.is_in_range(range, value_of(p))
     any_fits = any_fits or fits
-    -- A partition that was just too tiny would otherwise end a rest as soon as its average drifts up.
-    if fits and value_of(p) < TINY_MARGIN * least and measure.may_drift(p) then
-      return false
-    end
-    return fits
+    return fits and (value_of(p) >= least or measure.is_noisy(p))
   end
   local p = pick.by_topic(plan, query)
   if not (any_fits or query.gave_up or query.is_repeated) and plan.budget.work > 0 then
@@ -189,12 +188,16 @@ local function new_replica_measure(plan, sum, pool, widening)
   local function least_gap()
     return tolerance * widening * (is_balancing(plan, sum) and 0.5 or 1)
   end
-  function measure.may_drift(p) return noise.affects(sum, p) and not is_balancing(plan, sum) end
+  measure.tiny_margin = 1
+  if sum.metric ~= "bytes" and is_balancing(plan, sum) then
+    measure.tiny_margin = TINY_MARGIN
+  end
+  function measure.is_noisy(p) return noise.affects(sum, p) end
   ---A rest ends only with a change between two members that clearly differ. That also rules out the close pairs that
   ---exchanges.lua tries beside a member that cannot be helped.
   ---@type fun(p: engine.Partition, from: engine.Member, to: engine.Member): boolean
   local function may_be_drift(p, from, to)
-    if not measure.may_drift(p) then
+    if not noise.affects(sum, p) or is_balancing(plan, sum) then
       return false
     end
     local gap = from[field] / from[scale] - to[field] / to[scale]

@@ -355,7 +355,7 @@ static LUA_JUMPS int view_loads(lua_State *L)
 	const struct str id = view_check_name(L, 2), metric = view_check_name(L, 3);
 	struct fsm_topic t = { 0 };
 	uint64_t key = 0;
-	double total = 0, led = 0, value;
+	double total = 0, led = 0, squares = 0, value;
 	int64_t reported = 0;
 	for (const struct held *h = read_held(L, v, 4, 2); h; h = h->next) {
 		struct fsm_owner o;
@@ -363,6 +363,7 @@ static LUA_JUMPS int view_loads(lua_State *L)
 			continue;
 		fsm_topic_owner(&t, h->partition, &o);
 		total += value;
+		squares += value * value;
 		led += str_eq(o.owner, id) ? value : 0;
 		reported++;
 	}
@@ -370,7 +371,8 @@ static LUA_JUMPS int view_loads(lua_State *L)
 	set_number(L, "total", total);
 	set_number(L, "led", led);
 	lua_set_integer(L, "reported", reported);
-	return 1;
+	lua_pushnumber(L, squares);
+	return 2;
 }
 
 /* Adds the range of the metric to the entry of holdings() on top. */

@@ -6,14 +6,12 @@ local coverage = require "veena.policy.coverage"
 local directory = require "veena.directory"
 local files = require "veena.files"
 local folder = require "veena.policy.folder"
-local lua_programs = require "veena.policy.lua_programs"
 local output = require "veena.output"
-local program = require "veena.program"
+local runner = require "veena.policy.runner"
 local terminal = require "veena.terminal"
 
 local commands = {}
 
-local MODULE = "veena/spec.so"
 local PASSED_ON = { "filter", "filter-out", "tags", "exclude-tags" }
 
 -- busted's other options that take a value, which must not be mistaken for a path.
@@ -22,27 +20,6 @@ for name in ([[-p --pattern --exclude-pattern -e -C --directory -f --config-file
   --seed --lang --loaders --helper --lua -Xoutput -Xhelper --coverage-config-file --name --exclude-names-file
   --log-success]]):gmatch("%S+") do
   TAKES_VALUE[name] = true
-end
-
--- The test kit lies beside the program in a build, and otherwise where `make install` puts it.
-local function module_path()
-  local dir = folder.parent(program)
-  local places = { dir .. "/lib/", dir:gsub("/[^/]*$", "") .. "/lib/lua/5.4/" }
-  for _, place in ipairs(places) do
-    if files.exists(place .. MODULE) then
-      return place .. "?.so;;"
-    end
-  end
-  client.fail(EXIT.FAILED, ("%s was not found in %s or %s; run `make install`"):format(MODULE, places[1], places[2]))
-end
-
-local function environment()
-  return ("LUA_PATH='./?.lua;;' LUA_CPATH=%s"):format(files.quoted(module_path()))
-end
-
-local function find_program(name)
-  local pipe <close> = assert(io.popen("command -v " .. name))
-  return pipe:read("l")
 end
 
 local function has_policy(dir)
@@ -119,31 +96,10 @@ local function list_busted_options(call)
   return words
 end
 
--- Debian's busted would run under the default `lua`, which is often 5.1.
-local function find_interpreter()
-  return lua_programs.find("lua") or "lua5.4"
-end
-
-local function run_busted(busted, run, options, prelude)
-  local words = { find_interpreter(), "-e", 'require("veena.spec") require("veena.spec.paths").add_searcher()' }
-  if prelude then
-    table.move({ "-e", ("dofile(%q)"):format(prelude) }, 1, 2, #words + 1, words)
-  end
-  table.insert(words, busted)
-  table.move(options, 1, #options, #words + 1, words)
-  table.move(run.roots, 1, #run.roots, #words + 1, words)
-  for i, word in ipairs(words) do
-    words[i] = files.quoted(word)
-  end
-  io.stdout:flush()
-  return os.execute(("CDPATH= cd -- %s && %s %s"):format(files.quoted(run.dir), environment(),
-    table.concat(words, " "))) == true
-end
-
 local function run_all(busted, runs, options, prelude)
   local has_passed = true
   for _, run in ipairs(runs) do
-    has_passed = run_busted(busted, run, options, prelude) and has_passed
+    has_passed = busted:run(run.dir, options, run.roots, prelude) and has_passed
   end
   return has_passed
 end
@@ -159,9 +115,6 @@ local function show_coverage(call, rows, lcov_path)
 end
 
 local function run_with_coverage(call, busted, runs, options)
-  if not lua_programs.find("luac") then
-    client.fail(EXIT.FAILED, "--coverage needs luac5.4; on Debian: apt-get install lua5.4")
-  end
   local dirs = {}
   for i, run in ipairs(runs) do
     dirs[i] = coverage.has_files(run.dir) and run.dir or find_enclosing_folder(run.dir)
@@ -181,10 +134,8 @@ local function run_with_coverage(call, busted, runs, options)
 end
 
 local function run_test(_, call)
-  local runs, options, busted = group_paths(call.args), list_busted_options(call), find_program("busted")
-  if not busted then
-    client.fail(EXIT.FAILED, "busted is not installed; on Debian: apt-get install lua-busted")
-  end
+  local runs, options = group_paths(call.args), list_busted_options(call)
+  local busted <close> = runner.open(call.options.isolated)
   if call.options.coverage or call.options["lcov-file"] then
     return run_with_coverage(call, busted, runs, options) and 0 or EXIT.FAILED
   end
@@ -202,6 +153,7 @@ commands.test = {
     { name = "output", short = "o", kind = "text", value = "FORMAT", help = "busted's format, such as TAP or junit" },
     { name = "coverage", short = "c", kind = "flag", help = "List the lines that no spec ran, and write lcov.info" },
     { name = "lcov-file", kind = "text", value = "F", help = "Like --coverage, but write this file" },
+    { name = "isolated", kind = "flag", help = "Run the specs without veena's variables, and with an empty HOME" },
   },
   foreign_options = TAKES_VALUE,
   about = "Run specs (*_spec.lua) with busted, which gets any further options",
@@ -210,9 +162,7 @@ commands.test = {
 }
 
 local function print_environment()
-  local busted = find_program("busted")
-  print(("export %s%s"):format(environment(),
-    busted and ('; busted() { %s %s "$@"; }'):format(find_interpreter(), files.quoted(busted)) or ""))
+  print(runner.describe_for_shell())
 end
 
 commands.env = {

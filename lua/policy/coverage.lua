@@ -1,11 +1,11 @@
 -- Report which lines of a folder's policies and modules the specs have run, as text and as an lcov tracefile.
 
 local EXIT = require "veena.exit_codes"
+local bytecode = require "veena.spec.bytecode"
 local client = require "veena.client"
 local directory = require "veena.directory"
 local files = require "veena.files"
 local folder = require "veena.policy.folder"
-local lua_programs = require "veena.policy.lua_programs"
 local texts = require "veena.policy.texts"
 
 local coverage = {}
@@ -109,12 +109,13 @@ end
 
 -- Returns the numbers of the lines that have instructions, in order. A file that does not compile has none.
 local function list_executable_lines(file)
-  local command = ("%s -p -l - <%s 2>/dev/null"):format(lua_programs.find("luac"), files.quoted(file.path))
-  local listing = read_output(command) or ""
   local has_code, numbers, number = {}, {}, 0
-  for line, opcode in listing:gmatch("\n\t%d+\t%[(%d+)%]\t(%u+)") do
-    if opcode ~= "VARARGPREP" and opcode ~= "EXTRAARG" then
-      has_code[tonumber(line)] = true
+  for _, f in ipairs(bytecode.list_functions(file.text)) do
+    for i, instruction in ipairs(f.code) do
+      local opcode = bytecode.decode(instruction)
+      if opcode ~= bytecode.VARARGPREP and opcode ~= bytecode.EXTRAARG then
+        has_code[f.lines[i]] = true
+      end
     end
   end
   for line in (texts.normalize(file.text) .. "\n"):gmatch("([^\n]*)\n") do

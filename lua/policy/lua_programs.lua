@@ -1,4 +1,4 @@
--- Find the interpreter and the compiler of Lua 5.4, whose names differ between distributions.
+-- Find the interpreter of Lua 5.4, whose name differs between distributions.
 
 local lua_programs = {}
 

@@ -170,6 +170,55 @@ describe("policy test", function()
 		sh:exits(2, "veena policy test 'my p' --seed", "--seed needs a value")
 	end)
 
+	harness.case("keeps credentials from the specs only if it is isolated", NO_SERVER, function(c)
+		local sh = shell(c)
+		sh:write("env_spec.lua", [[it("looks", function()
+			os.execute('env; veena contexts; cat "$HOME/.config/veena/contexts.json"')
+		end)]])
+		sh:ok("echo hidden-1 >hidden-file && mkdir -p .config/veena && cp -r .config hidden-config")
+		for _, dir in ipairs { ".config", "hidden-config" } do
+			sh:write(dir .. "/veena/contexts.json", '{"contexts": {"hidden-context": {"url": "http://127.0.0.1:1"}}}')
+		end
+		local test = "VEENA_PASSWORD=hidden-2 VEENA_TOKEN_FILE=hidden-file VEENA_URL=http://a:hidden-3@127.0.0.1:1 " ..
+			"REPOSITORY=https://a:hidden-4@example.com/r XDG_CONFIG_HOME=$PWD/hidden-config KEPT=yes veena policy test"
+		local plain = sh:ok(test, "1 success")
+		for _, name in ipairs { "2", "file", "3", "4", "config", "context" } do
+			assert.truthy(plain:find("hidden-" .. name, 1, true), name)
+		end
+		local isolated = sh:ok(test .. " --isolated", "KEPT=yes")
+		assert.not_matches("hidden%-", isolated)
+		sh:ok("test ! -e " .. isolated:match("\nHOME=([^\n]+)"))
+	end)
+
+	harness.case("finds a busted for Lua 5.4, however it was installed", NO_SERVER, function(c)
+		local sh = setup(c)
+		sh:ok("mkdir -p old rocks/share conda lua_modules/bin && echo 'return true' >rocks/share/in_tree.lua")
+		sh:ok("for p in sh env mktemp rm realpath mkdir veena; do ln -s $(command -v $p) conda; done")
+		sh:ok("ln -s $(command -v lua5.4) conda/lua && cp $(command -v busted) rocks/runner")
+		-- As LuaRocks writes them, except that the first one also replaces a search path, as Nix does.
+		sh:write("rocks/busted", ("#!/bin/sh\nLUA_CPATH=';;' exec %s/conda/lua -e " ..
+			"'package.path=\"%s/rocks/share/?.lua;\"..package.path' %s/rocks/runner \"$@\"\n"):format(c.dir, c.dir, c.dir))
+		sh:write("old/busted", ("#!/bin/sh\nexec %s/conda/lua -e '_VERSION=\"Lua 5.1\"' %s/rocks/runner \"$@\"\n")
+			:format(c.dir, c.dir))
+		sh:write("init.lua", "package.cpath = package.cpath:gsub('[^;]*/lib/%?%.so;', '') package.loaded.in_tree = 1")
+		sh:write("my p/tree_spec.lua", 'it("finds the rocks", function() assert(require("in_tree")) end)')
+		sh:ok("chmod +x old/busted rocks/busted")
+		local function check(settings)
+			local out = sh:ok(("export %s; veena policy test 'my p' --coverage"):format(settings), "4 successes")
+			assert.matches("\ntotal +14 +11 ", out)
+			sh:ok(("export %s; eval $(veena policy env); cd 'my p'; busted ."):format(settings), "4 successes")
+		end
+		sh:exits(1, "PATH=$PWD/conda veena policy test", "busted is not installed")
+		sh:exits(1, "PATH=old:$PWD/conda veena policy test", "old/busted': busted runs under Lua 5.1")
+		check("PATH=old:rocks:$PATH")
+		check("LUA_PATH='rocks/share/?.lua'")
+		check("LUA_PATH_5_4='rocks/share/?.lua' LUA_CPATH_5_4=';;'")
+		sh:ok("cp rocks/busted lua_modules/bin")
+		check("PATH=$PWD/conda")
+		sh:ok("cp rocks/runner conda/busted")
+		check("PATH=$PWD/conda LUA_INIT=@init.lua")
+	end)
+
 	harness.case("lists the lines that no spec ran, and writes an lcov file", NO_SERVER, function(c)
 		local sh = setup(c)
 		sh:write("my p/admission.lua", "--!veena 2\nreturn { admit = function() return true end }\n")

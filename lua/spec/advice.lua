@@ -1,5 +1,6 @@
 -- Warnings about a policy, and about how it fits the other active ones.
 
+local globals = require "veena.spec.globals"
 local maps = require "veena.spec.maps"
 local samples = require "veena.spec.samples"
 local veena = require "veena.spec"
@@ -33,8 +34,27 @@ local function add_private_modules(warnings, file, source)
   end
 end
 
----Returns the policy's own warnings, one for each function whose name is close to that of an optional one, and one for
----each use of a private module.
+---Returns a warning for each global that the policy or one of its modules reads, but that is set nowhere.
+---@param policy userdata
+---@return veena.Warning[]
+function advice.unset_globals(policy)
+  local info = veena.inspect(policy)
+  local warnings = {}
+  local sources = { [info.name] = info.source }
+  for name, source in pairs(info.lib) do
+    if advice.requires(info, name) then
+      sources["lib." .. name] = source
+    end
+  end
+  for _, read in ipairs(globals.list_unset(sources)) do
+    local fields = { file = read.file, line = read.line, name = read.name }
+    table.insert(warnings, warning_records.new("unset_global", fields))
+  end
+  return warnings
+end
+
+---Returns the policy's own warnings, and one for each function whose name is close to that of an optional one, each use
+---of a private module, and each global that is set nowhere.
 ---@param policy userdata
 ---@return veena.Warning[]
 function advice.warnings(policy)
@@ -52,6 +72,9 @@ function advice.warnings(policy)
   add_private_modules(warnings, info.name, info.source)
   for _, name in ipairs(maps.sorted_keys(info.lib)) do
     add_private_modules(warnings, "lib." .. name, info.lib[name])
+  end
+  for _, warning in ipairs(advice.unset_globals(policy)) do
+    table.insert(warnings, warning)
   end
   return warnings
 end
@@ -265,6 +288,39 @@ function advice.missing_verdicts(c, policy)
         .. "require(\"shipped.liveness\").with{ ... }, under a name of its own"):format(m.id)
     end
   end
+end
+
+---@param result table of veena.try
+---@return boolean
+local function marks_dead(result)
+  for _, intent in ipairs(result.intents) do
+    if intent.dead then
+      return true
+    end
+  end
+  return false
+end
+
+---Returns a warning if a liveness policy gives a reason to keep a member alive for ever, which the built-in one marks
+---dead. `dead = is_spot and silent_s > 900` does that to every other member. `missing_verdicts` covers a policy that
+---gives no reason.
+---@param c table cluster
+---@param policy userdata
+---@return veena.Warning?
+function advice.never_dead(c, policy)
+  if not veena.fields(policy).use_review then
+    return nil
+  end
+  for _, m in ipairs(list_probed_members(c)) do
+    m.silent_s = c:setting("dead_after_s") + 30 * 86400
+    local args = { kind = "liveness", member = m }
+    local ok, r = pcall(veena.try, policy, c, args)
+    local is_kept = ok and not marks_dead(r) and not r.refused[1] and (r.reason or "") ~= ""
+    if is_kept and marks_dead(veena.try(veena.shipped("liveness"), c, args)) then
+      return warning_records.new("never_dead", { member = m.id, reason = r.reason })
+    end
+  end
+  return nil
 end
 
 ---Returns a warning if live members owe a load report. A simulation never receives it, and so plans too few moves.

@@ -259,6 +259,7 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
     if kind == "liveness" then
       warning_records.add(out.warnings, "verdict_held", { advice.held_verdicts(c, policy) })
       warning_records.add(out.warnings, "verdict_missing", { advice.missing_verdicts(c, policy) })
+      add_all(out.warnings, { advice.never_dead(c, policy) })
       if text.active then
         warn_about_dropped_rules(veena, text, policy, out)
       end
@@ -454,7 +455,9 @@ local function review_change(veena, texts, c, kind, policies, warnings, began)
   end
   local split = advice.split_modules({ texts[kind].active and texts[kind] }, unchanged)
   warning_records.add(warnings, "split_module", split)
+  add_all(warnings, advice.unset_globals(policies[kind]))
   if kind == "liveness" then
+    add_all(warnings, { advice.never_dead(c, policies.liveness) })
     local deadline_ms = math.max(began + REVIEW_MS, veena.now_ms() + FAULT_TRIAL_MIN_MS)
     local trial = require("veena.spec.faults").try(policies, c, deadline_ms)
     warning_records.add(warnings, "fault_trial", trial.errors)
@@ -494,6 +497,13 @@ local function view_page(veena, texts, c, token, file_modules)
     { view = veena.json(page), next_page_token = next_token, policies = token == "" and texts or nil,
       file_modules = token == "" and next(file_modules) and file_modules or nil,
       worker_page_tokens = token == "" and list_worker_pages(veena, c) or nil })
+end
+
+-- The same page for the grant `observe`. Here `texts` has no module of --policy-dir.
+function ask.view(veena, texts, c, _, token)
+  local page = view_page(veena, texts, c, token, {})
+  return { view = page.view, next_page_token = page.next_page_token, policies = page.policies,
+    worker_page_tokens = page.worker_page_tokens }
 end
 
 -- Adds what the policy does on one cluster to `out`.
@@ -605,6 +615,9 @@ function ask.try(veena, texts, c, kind, args, _, records_engine, file_modules)
     add_all(warnings, workers.check_rules({ rebalance = policy, placement = placement, layout = layout }, groups))
   end
   add_all(warnings, advice.warnings(policy))
+  if kind == "liveness" then
+    add_all(warnings, { advice.never_dead(c, policy) })
+  end
   if out.intents[1] then
     warning_records.add(warnings, "not_called", { out.not_called })
   end

@@ -221,6 +221,11 @@ return function(p, options)
       end
     end
   end
+  local is_in_review = options.may_be_uncalled -- A review probes the real members instead.
+  if is_given(given, "liveness") and not is_in_review then
+    local members = clusters.draw(first, hints).members
+    table.insert(warnings, advice.never_dead(veena.cluster{ members = members }, policies.liveness))
+  end
   local result = { ok = #failures == 0, ran = ran, warnings = {}, failures = failures }
   warning_records.write(result, warnings)
   return result

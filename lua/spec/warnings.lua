@@ -63,7 +63,18 @@ warnings.CODES = {
       .. "use only what `require \"engine\"` returns",
     is_advisory = true,
   },
+  unset_global = {
+    message = "{file}:{line}: the global variable {name} is read but set nowhere, so it is nil; "
+      .. "check its spelling, or quote it if it is a string",
+    is_advisory = true,
+  },
+  never_dead = {
+    message = "{member} would not be dead after 30 days of silence ({reason}); `dead = false` overrules the later "
+      .. "rules, so return nil for the members that a rule does not concern",
+    is_advisory = true,
+  },
 
+  accepts_nil = { is_from_sandbox = true, is_advisory = true },
   hook_failed = { is_from_sandbox = true },
   goal_undone = { is_from_sandbox = true },
   unused_parameter = { is_from_sandbox = true, is_advisory = true },

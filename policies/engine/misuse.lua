@@ -1,6 +1,7 @@
 --!veena 2
 -- In a trial, warns about a hook that writes a field of the engine. Such a write silently changes what all other goals
 -- see. Comparing the fields is slow, so only the first calls of each hook are checked.
+-- It also warns about an `accepts` that returns nil, which rejects the move although its author rarely means that.
 
 local misuse = {}
 
@@ -35,9 +36,26 @@ local function warn_about_changes(goal, hook_name, snapshot)
   end
 end
 
+---@type fun(call: function, goal: engine.Goal): function
+local function watch_for_nil(call, goal)
+  local has_warned = false
+  return function(plan, hook, p, from, to)
+    local result, has_failed = call(plan, hook, p, from, to)
+    if result == nil and not has_warned then
+      has_warned = true
+      veena.warn(("the goal %s: accepts returns nil, which rejects the move; return true to permit it, or false")
+        :format(goal.name), { code = "accepts_nil", goal = goal.name })
+    end
+    return result, has_failed
+  end
+end
+
 ---Returns a function that is used like `call`, and checks the first calls.
 ---@type fun(call: function, goal: engine.Goal, hook_name: string): function
 function misuse.watch(call, goal, hook_name)
+  if hook_name == "accepts" then
+    call = watch_for_nil(call, goal)
+  end
   local calls = 0
   return function(plan, hook, p, a, b)
     calls = calls + 1

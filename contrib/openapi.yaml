@@ -3647,6 +3647,31 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [users]
+  "/v1/view":
+    post:
+      operationId: view_get
+      summary: "Get a page of the state that policies see, and the active policies"
+      description: "Permission: observe or member. Any node forwards this request to the leader."
+      parameters:
+        - name: page_token
+          in: query
+          description: "The next_page_token of the previous page"
+          schema: { type: string }
+        - { $ref: "#/components/parameters/x_veena_format" }
+      requestBody: { content: { application/json: { schema: { $ref: "#/components/schemas/empty" } } }, required: true }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/view_page" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [view]
   "/v1/watch":
     get:
       operationId: watch
@@ -7465,6 +7490,13 @@ components:
         current_password: { type: string, format: password }
         new_password: { type: string, format: password, maxLength: 72, minLength: 1 }
       required: [new_password]
+    view_page:
+      type: object
+      properties:
+        next_page_token: { type: string }
+        policies: { type: object, additionalProperties: {} }
+        view: { type: object, additionalProperties: {} }
+        worker_page_tokens: { type: array, items: { type: string } }
     violation:
       type: object
       properties:

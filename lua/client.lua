@@ -106,7 +106,7 @@ end
 
 local function changes_nothing(method, path)
   return method == "GET" or method == "HEAD" or path == "/v1/barrier" or path:find("^/v1/policies/[^/]+/try$")
-    or path:find("[?&]dry_run=true")
+    or path:match("^[^?]*") == "/v1/view" or path:find("[?&]dry_run=true")
 end
 
 local function ms_until(time)

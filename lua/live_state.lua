@@ -1,19 +1,48 @@
 -- Download the policy view of a running cluster, page by page.
 
+local EXIT = require "veena.exit_codes"
+local client = require "veena.client"
 local json = require "veena.json"
 local progress = require "veena.progress"
 local spec = require "veena.spec"
 
 local TRY = "/v1/policies/rebalance/try"
+local VIEW = "/v1/view"
 
 local function append(list, items)
   table.move(items, 1, #items, #list + 1, list)
 end
 
+---@class veena.PageReader
+---@field c table
+---@field is_observer? boolean the leader has refused the route for admins
+
+---Only an admin gets the modules of --policy-dir, and only that route exists before 0.7.0.
+---@param reader veena.PageReader
+---@param token string
+---@return table answer
+local function request_page(reader, token)
+  if not reader.is_observer then
+    local answer = reader.c:send("POST", TRY, json.encode{ page_token = token })
+    if answer.status ~= 403 then
+      return answer
+    end
+    reader.is_observer = true
+  end
+  local answer = reader.c:send("POST", client.path(VIEW, { page_token = token }))
+  if answer.status == 404 then
+    client.fail(EXIT.FAILED, "admin privileges required, because a server runs a release before 0.7.0; " ..
+      "use an admin's login, or upgrade every server, after which the grant observe is enough (forbidden)")
+  end
+  return answer
+end
+
+---@param reader veena.PageReader
 ---@param token string
 ---@return table
-local function read_page(c, token)
-  local answer = c:send("POST", TRY, json.encode{ page_token = token })
+local function read_page(reader, token)
+  local c = reader.c
+  local answer = request_page(reader, token)
   if answer.status == 400 and token == "" then -- A 0.1.0 leader has no pages.
     answer = c:send("POST", TRY, json.encode{ source = "return { plan = function() return {} end }", view = true })
   end
@@ -23,10 +52,10 @@ local function read_page(c, token)
   return spec.json(answer.body)
 end
 
-local function read_groups(c, tokens)
+local function read_groups(reader, tokens)
   local groups = {}
   for _, token in ipairs(tokens) do
-    local view = read_page(c, token).view
+    local view = read_page(reader, token).view
     if view then -- Its last worker may have left meanwhile.
       view.ignore_unknown = true
       table.insert(groups, view)
@@ -45,10 +74,11 @@ end
 return function(c, with_workers, first_page_only)
   local _ <close> = setmetatable({}, { __close = progress.finish })
   local topics, assignments, token = {}, {}, ""
+  local reader = { c = c }
   local page, policies, worker_tokens
   progress.begin("reading", "partitions")
   repeat
-    page = read_page(c, token)
+    page = read_page(reader, token)
     append(topics, page.view.topics)
     append(assignments, page.view.assignments)
     policies, token = policies or page.policies, page.next_page_token or ""
@@ -59,5 +89,5 @@ return function(c, with_workers, first_page_only)
     m.evidence = nil -- It may name a partition of a later page.
   end
   page.view.topics, page.view.assignments, page.view.ignore_unknown = topics, assignments, true
-  return page.view, policies, with_workers and read_groups(c, worker_tokens or {}) or {}
+  return page.view, policies, with_workers and read_groups(reader, worker_tokens or {}) or {}
 end

@@ -163,7 +163,8 @@ local LUARC = [[
 local CI = [[
 #!/bin/sh
 # Test and review this folder. Run `sh ci.sh` for every proposed change, and `sh ci.sh push` once it is merged.
-# VEENA_URL, VEENA_CACERT and an admin's VEENA_TOKEN select the cluster.
+# VEENA_URL, VEENA_CACERT and VEENA_TOKEN select the cluster. A proposal can run any code in its job, so give that job
+# a token with only the grant `observe`. Only `sh ci.sh push` needs an admin's token.
 set -eu
 dir=$(dirname "$0")
 commit=$(git -C "$dir" rev-parse --short HEAD 2>/dev/null || echo unknown)
@@ -181,7 +182,7 @@ if [ "${1-}" = push ]; then
 fi
 
 if [ -n "$(find "$dir/" -name '*_spec*.lua')" ]; then
-  veena policy test "$dir" --lcov-file "$dir/lcov.info"
+  veena policy test "$dir" --isolated --lcov-file "$dir/lcov.info"
 else
   echo "ci.sh: $dir has no spec (*_spec.lua), so only the review checks it" >&2
 fi

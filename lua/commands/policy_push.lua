@@ -15,14 +15,11 @@ local review = require "veena.commands.policy_review"
 local spec = require "veena.spec"
 local stored = require "veena.policy.stored"
 local texts = require "veena.policy.texts"
+local trials = require "veena.commands.policy_trials"
 local warning_records = require "veena.spec.warnings"
 
 local POLICIES = "/v1/policies"
 local GUARDED_ATTEMPTS = 3
-
-local function with_dry_run(path)
-  return client.path(path, { dry_run = "true" })
-end
 
 ---@class veena.Push
 ---@field read veena.PolicyFiles
@@ -30,6 +27,7 @@ end
 ---@field lib? table<string, string>
 ---@field failing? table<string, string> by kind, why an unchanged policy fails on the cluster as it is now
 ---@field withdrawals? string[] a warning for each policy that it withdraws
+---@field trials? veena.Trials
 
 -- One version has one set of modules, although the files may lie in several directories.
 local function merge_modules(read)
@@ -189,7 +187,7 @@ end
 ---@param plan veena.PushPlan
 local function review_push(c, call, p, plan, intent)
   local is_changed = next(plan.changed) ~= nil
-  local reported = join(warning_records.read(intent), { review.warn_of_refusals(c, p.read.texts.placement) })
+  local reported = join(warning_records.read(intent), { review.warn_of_refusals(c, p.read.texts.placement, p.trials) })
   local warnings = join(plan.warnings, p.withdrawals)
   local notes = join(stored.warn_of_missing(c, p.read), is_changed and {} or warn_of_faults(c, p.read))
   -- A commit that adds only a misnamed file changes nothing, and must not pass for deployed.
@@ -204,7 +202,8 @@ local function review_push(c, call, p, plan, intent)
   end
   results.show_reported(call, reported)
   local open = review.advise(c, call, { candidates = p.read.texts, reported = reported, warnings = warnings,
-    notes = notes, is_unchanged = not is_changed, dir = p.read.dir }, is_changed and "push it anyway?" or nil)
+    notes = notes, is_unchanged = not is_changed, dir = p.read.dir, trials = p.trials },
+    is_changed and "push it anyway?" or nil)
   if plan.changed.layout then
     confirm_dropped_goals(call, p, open)
   end
@@ -284,7 +283,7 @@ local function send_dry_run(c, call, p)
   end
   while next(kinds) do
     local path, body = build_request(p, call, kinds, nil)
-    local dry, failure = client.try(c.call, c, "PUT", with_dry_run(path), body)
+    local dry, failure = client.try(p.trials.push, path, body)
     if not failure then
       return dry
     elseif failure.code ~= "bad_policy" then
@@ -321,13 +320,14 @@ local function run_push(c, call)
   elseif p.kind then
     inherit_modules(c, p)
   end
+  p.trials = trials.choose(c, o["dry-run"])
   local dry = send_dry_run(c, call, p)
   local intent = dry.would and (dry.intents[1] or {}) or nil
   local plan = plan_push(c, call, p, intent)
   local is_changed = next(plan.changed) ~= nil
   if is_changed and o.over and o.over ~= newest_of(plan.versions, p.read.texts) then
     local path, body = choose_request(p, call, plan, true)
-    dry = c:call("PUT", with_dry_run(path), body)
+    dry = p.trials.push(path, body)
   elseif intent then
     review_push(c, call, p, plan, intent)
   end

@@ -17,6 +17,7 @@ local stored = require "veena.policy.stored"
 local term = require "veena.term"
 local terminal = require "veena.terminal"
 local texts = require "veena.policy.texts"
+local trials = require "veena.commands.policy_trials"
 local verdicts = require "veena.commands.verdicts"
 local warnings = require "veena.spec.warnings"
 
@@ -40,6 +41,7 @@ review.STRICT = { name = "strict", kind = "flag", help = "Change nothing and exi
 ---@field notes? string[] warnings to show that do not speak against the change
 ---@field is_unchanged? boolean it equals what is active, so it cannot make anything worse
 ---@field dir? string the folder that it comes from, which may accept warnings
+---@field trials? veena.Trials where the active policies are tried; by default on the leader
 
 ---The time that the user or a review takes does not count towards --timeout.
 ---@param call table
@@ -357,10 +359,10 @@ end
 ---A policy that names absent or ineligible members passes the leader's test, and then leaves the next topic unplaced.
 ---@param c table
 ---@param text veena.PolicyText? a placement policy
+---@param where? veena.Trials by default on the leader
 ---@return veena.Warning?
-function review.warn_of_refusals(c, text)
-  local r = text and client.try(c.call, c, "POST", stored.path("placement", "try"),
-    { source = text.source, lib = text.lib })
+function review.warn_of_refusals(c, text, where)
+  local r = text and client.try((where or trials.on_leader(c)).place, text)
   if r and #r.intents == 0 and r.refused[1] then
     return warnings.new("placements_refused", { refusal = r.refused[1].code })
   end
@@ -372,13 +374,15 @@ end
 ---@return veena.Findings
 local function review_active(c, call, change, steps)
   local found, candidates = findings.new(true), {}
+  local where = change.trials or trials.on_leader(c)
   for kind, policy in pairs(stored.read_active(c, list_kinds(change))) do
     local text, new = policy.text, (change.candidates or {})[kind]
-    if policy.origin ~= "shipped" then
-      local dry = client.try(c.call, c, "PUT", client.path(stored.path(kind), { dry_run = "true" }),
+    local is_complete = not (c.incomplete_kinds or {})[kind] -- It cannot run without the modules in --policy-dir.
+    if policy.origin ~= "shipped" and is_complete then
+      local dry = client.try(where.push, stored.path(kind),
         { source = text.source, lib = next(text.lib or {}) and text.lib or nil })
       found:warn(warnings.read(dry and dry.would and dry.intents[1] or nil))
-      found:warn{ review.warn_of_refusals(c, kind == "placement" and text or nil) }
+      found:warn{ review.warn_of_refusals(c, kind == "placement" and text or nil, where) }
       candidates[kind] = { source = text.source, name = text.name, lib = text.lib, engine = text.engine,
         tolerates_errors = not new or new.tolerates_errors }
     end

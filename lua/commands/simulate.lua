@@ -245,12 +245,38 @@ local function warn_about_pauses(c)
   end
 end
 
+---A policy cannot run without its modules, so the built-in one stands in. A review downloads twice, and warns once.
+---@param c table gets the set of those kinds as `incomplete_kinds`
+---@param active table<string, table> texts by kind, changed in place
+local function replace_incomplete(c, active)
+  local has_warned = c.incomplete_kinds or {}
+  c.incomplete_kinds = {}
+  for _, kind in ipairs(spec.kinds) do
+    local name = kind.name
+    if active[name] and active[name].lacks_modules then
+      active[name] = nil
+      if name ~= "admission" then
+        active[name] = { source = spec.inspect(spec.shipped(name)).source, name = name .. ".lua", lib = {} }
+      end
+      if not has_warned[name] then
+        warn{ ("the active %s policy needs modules in --policy-dir, which only an admin can read; the built-in " ..
+          "policy stands in for it, so an admin can get other findings"):format(name) }
+      end
+      c.incomplete_kinds[name] = true
+    end
+  end
+end
+
+---@param c table
+---@param wants_dump? any
+---@param is_sample? boolean
 ---@return veena.Fleet
 local function download(c, wants_dump, is_sample)
   local state, active, groups = live_state(c, not is_sample, is_sample)
   if not active then
     client.fail(EXIT.FAILED, "simulate: the leader runs 0.1.0; upgrade the servers first")
   end
+  replace_incomplete(c, assert(active))
   -- The view omits the format if it is the newest that the leader knows, and always before 0.6.0.
   state.format = state.format or c:call("GET", "/v1/status").database.format
   return { state = state, policies = assert(active), worker_groups = groups,
@@ -403,6 +429,7 @@ return {
   KINDS = KINDS,
   try = try,
   try_with_progress = try_with_progress,
+  download = download,
   prepare = prepare_change,
   run_policies = run,
 

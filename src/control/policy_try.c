@@ -116,7 +116,15 @@ static LUA_JUMPS void push_texts(lua_State *L, const struct asking *k)
 			t.engine = POLICY_ENGINE_UNRECORDED;
 		if (q->export_format)
 			restrict_to_format(&t, (enum policy_kind)kind, q->export_format);
+		/* Only an admin may read the modules of --policy-dir. */
+		const bool hides_lib =
+		    q->ask == SVC_ASK_VIEW && !policy_is_pushed(k->lane->policies, (enum policy_kind)kind);
+		const bool lacks_modules = hides_lib && policy_may_load_lib(&t);
+		if (hides_lib)
+			t.lib = NULL;
 		push_text(L, &t);
+		if (lacks_modules)
+			lua_set_bool(L, "lacks_modules", true);
 		lua_setfield(L, -2, policy_kind_name((enum policy_kind)kind));
 	}
 	for (size_t i = 0; i < q->kinds.count; i++) {
@@ -152,9 +160,10 @@ static LUA_JUMPS int run(lua_State *L)
 	lua_register(L, "require", spec_require);
 	luaL_requiref(L, "veena.spec", luaopen_veena_spec, 0);
 	spec_push_function(L, "veena.spec.ask",
-	                   q->ask == SVC_ASK_SMOKE ? "smoke"
-	                   : q->ask == SVC_ASK_SET ? "set"
-	                                           : "try");
+	                   q->ask == SVC_ASK_SMOKE  ? "smoke"
+	                   : q->ask == SVC_ASK_SET  ? "set"
+	                   : q->ask == SVC_ASK_VIEW ? "view"
+	                                            : "try");
 	lua_insert(L, -2);
 	push_texts(L, k);
 	static_assert(SPEC_SERVERS_MAX >= RAFT_SERVERS_MAX, "a view fits in");
@@ -168,13 +177,15 @@ static LUA_JUMPS int run(lua_State *L)
 	} else {
 		lua_pushstring(L, policy_kind_name(q->kind));
 	}
-	if (q->args.len > 0)
+	if (q->ask == SVC_ASK_VIEW)
+		lua_push_str(L, q->args);
+	else if (q->args.len > 0)
 		lua_push_json(L, q->args);
 	else
 		lua_newtable(L);
 	lua_pushboolean(L, q->is_held_back);
 	lua_pushboolean(L, q->records_engine);
-	push_modules(L, policy_file_modules(k->lane->policies));
+	push_modules(L, q->ask == SVC_ASK_VIEW ? NULL : policy_file_modules(k->lane->policies));
 	lua_call(L, 8, 1);
 	buf_clear(&q->json);
 	struct json_writer w = { .out = &q->json };

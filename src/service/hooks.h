@@ -117,6 +117,7 @@ enum svc_policy_ask {
 	SVC_ASK_SET,     /* a smoke test of the active policy with changed parameters */
 	SVC_ASK_ALLOWED, /* does `allowed` permit this member to receive this partition? */
 	SVC_ASK_DRAIN,   /* what would block the drain of `member`, if its labels were `args`? */
+	SVC_ASK_VIEW,    /* the page of the view whose token is `args`, without what only an admin may read */
 };
 
 enum svc_policy_result {

@@ -170,6 +170,7 @@ return {
 		side_effects?:side_effects]],
 	side_effects = "moves:caused_move[] move_count:uint leader_changes:uint complete:bool",
 	caused_move = "topic partition:uint from? to bytes?:number reason? is_shard?:bool",
+	view_page = "view?:any{} next_page_token? policies?:any{} worker_page_tokens?:string[]",
 	fault_trial = "members:fault_verdicts[] untried:uint",
 	fault_verdicts = "member silent slow crashed stopped",
 	trial_intent = "+policy_intent pass?:uint",

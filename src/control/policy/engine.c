@@ -56,6 +56,17 @@ bool policy_names_module(const struct policy_text *text, const char *prefix)
 	return false;
 }
 
+bool policy_may_load_lib(const struct policy_text *text)
+{
+	if (!text->lib || text->lib->count == 0)
+		return false;
+	for (size_t i = 0; i < text->lib->count; i++) {
+		if (policy_shipped_module(text->lib->items[i].key).p)
+			return true;
+	}
+	return policy_names_module(&(struct policy_text){ .text = text->text }, "lib.");
+}
+
 bool policy_shares_params(const struct policy_text *text)
 {
 	if (text->engine == POLICY_ENGINE_UNRECORDED)

@@ -199,6 +199,11 @@ static bool may_run(const struct policy_set *ps, enum policy_kind k, enum policy
 	return v->present && ps->now_ms >= v->disabled_until_ms && (is_fallback || s == policy_active_source(ps, k));
 }
 
+bool policy_is_pushed(const struct policy_set *ps, enum policy_kind k)
+{
+	return policy_active_source(ps, k) == POLICY_PUSHED;
+}
+
 struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k)
 {
 	const struct policy_held *v = &ps->versions[k][policy_active_source(ps, k)];

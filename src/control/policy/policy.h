@@ -161,6 +161,9 @@ LUA_JUMPS void policy_push_loaded_function(lua_State *L, const char *function);
 
 /* The active policy, disabled or not. Good until the set is refreshed, loaded or freed. */
 struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k);
+bool policy_is_pushed(const struct policy_set *ps, enum policy_kind k);
+/* Does its source name a module, or does one of its modules replace a built-in one? False if it has no modules. */
+bool policy_may_load_lib(const struct policy_text *text);
 struct view_policy policy_placement(const struct policy_set *ps); /* the same, for views */
 struct view_policy policy_layout(const struct policy_set *ps);
 const struct str_map *policy_file_modules(const struct policy_set *ps); /* those in --policy-dir */

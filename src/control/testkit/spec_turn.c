@@ -288,6 +288,14 @@ static LUA_JUMPS int disable_shortcuts(lua_State *L)
 	return 0;
 }
 
+/* use_placement(cluster, policy): a copy gets the active placement policy, as the leader's own view has it. The caller
+ * must keep the policy for as long as it uses the cluster. */
+static LUA_JUMPS int use_placement(lua_State *L)
+{
+	spec_use_placement(L, 2, &spec_check_cluster(L, 1)->view);
+	return 0;
+}
+
 static LUA_JUMPS int open_controller(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
@@ -303,6 +311,7 @@ static LUA_JUMPS int open_controller(lua_State *L)
 		{ "reassign", spec_reassign },
 		{ "register_members", spec_register_members },
 		{ "repair_params", spec_repair_params },
+		{ "use_placement", use_placement },
 		{ "set_load", spec_set_load },
 		{ "tick", spec_tick },
 		{ "turn", turn },

@@ -1,4 +1,4 @@
-/* Push a policy, change its parameters, or try it.
+/* Push a policy, change its parameters, try it, or read the view that it gets.
  *
  * What is pushed runs once on the leader before it is written, on the cluster of now: a text that does not load, or
  * fails there, is refused with its line. The entry names the number it makes, so two pushes at once never pass for one.
@@ -519,5 +519,38 @@ const struct svc_write_kind svc_policy_try_kind = {
 	.state_size = sizeof(struct policy_write),
 	.parse = try_parse,
 	.check = try_check,
+	.cleanup = cleanup,
+};
+
+/* ---- view ---- */
+
+/* The page token is all that the caller supplies, so no code of the caller's runs on the leader. */
+static enum svc_verdict view_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct policy_write *w = t->data;
+	struct svc_policy_question *q = w->call.question;
+	/* The route is new in format 7, so a lower number means a client that has stated none. */
+	const uint32_t format = t->rq.client_format < FSM_FORMAT_7 ? FSM_FORMAT_NEWEST : t->rq.client_format;
+
+	(void)txn;
+	(void)rc;
+	if (!w->call.answered) {
+		q = svc_policy_call_init(&w->call, SVC_ASK_VIEW);
+		q->args = arena_str(&q->arena, t->rq.page_token.p ? t->rq.page_token : STR_LIT(""));
+		q->export_format = format;
+		return svc_policy_call_defer(t, &w->call);
+	}
+	if (q->result != SVC_POLICY_YES)
+		return fail_policy(q, a);
+	buf_put(&a->body, q->json.data, q->json.len);
+	svc_view_restrict_to_format(&a->body, format);
+	svc_answer_json(a, 200);
+	a->index = q->index;
+	return SVC_VERDICT_FAILED; /* This ends the request with the response, and proposes nothing. */
+}
+
+const struct svc_write_kind svc_view_kind = {
+	.state_size = sizeof(struct policy_write),
+	.check = view_check,
 	.cleanup = cleanup,
 };

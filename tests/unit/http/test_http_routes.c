@@ -337,7 +337,7 @@ static void test_writes_are_audited(void **state)
 	static const enum svc_op no_changes[] = { SVC_MEMBER_HEARTBEAT, SVC_MOVE_PROGRESS,    SVC_REPLICAS_FETCH,
 		                                  SVC_POLICY_TRY,       SVC_MEMBER_INVENTORY, SVC_STATS_REPORT,
 		                                  SVC_MEMBER_FAULTS,    SVC_MEMBER_ACCUSE,    SVC_WORKER_HEARTBEAT,
-		                                  SVC_WORKER_STATS,     SVC_MEMBER_PORTS };
+		                                  SVC_WORKER_STATS,     SVC_MEMBER_PORTS,     SVC_VIEW_GET };
 
 	for (size_t i = 0; i < SVC_OP_END; i++) {
 		if (!svc_ops[i].path)

@@ -127,7 +127,8 @@ local function review_labels(c, call, steps)
     end
   end
   if next(labels) then
-    guard.review(c, call, { "moves" }, { state = { topic_labels = labels } })
+    guard.review(c, call, { "moves" },
+      { method = "PATCH", path = "/v1/topics", what = "labelling topics", state = { topic_labels = labels } })
   end
 end
 

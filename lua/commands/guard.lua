@@ -67,10 +67,12 @@ local function find_in_time(reviewer, c, call, request)
   local ok, result = pcall(reviewer.find, c, call, request, began + limit_ms / 1000)
   if ok then
     return result
-  elseif type(result) == "table" and not result.interrupted and term.monotonic() - began >= limit_ms / 1000 - 0.2 then
-    client.fail(result.exit, ("the review took longer than %s"):format(output.duration_ms(limit_ms)))
   end
-  error(result, 0)
+  local failure = result --[[@as any]]
+  if type(failure) == "table" and not failure.interrupted and term.monotonic() - began >= limit_ms / 1000 - 0.2 then
+    client.fail(failure.exit, ("the review took longer than %s"):format(output.duration_ms(limit_ms)))
+  end
+  error(failure, 0)
 end
 
 ---A review that fails blocks nothing. A rejected login fails the command, since a second attempt would only count
@@ -85,12 +87,12 @@ local function find(reviewer, c, call, request)
   if ok then
     return result
   end
-  local problem = result
-  if type(result) == "table" then
-    if result.interrupted or result.answer and result.answer.status == 401 then
-      error(result, 0)
+  local problem = result --[[@as any]]
+  if type(problem) == "table" then
+    if problem.interrupted or problem.answer and problem.answer.status == 401 then
+      error(problem, 0)
     end
-    problem = result.message
+    problem = problem.message
   end
   return { { code = "not_reviewed", message = ("could not check %s: %s"):format(reviewer.subject, problem) } }
 end

@@ -68,7 +68,8 @@ end
 ---@param map string
 ---@return boolean
 local function reads_any_key(code, map)
-  for after in code:gmatch("%f[%w_]" .. map .. "%f[^%w_]()") do
+  for position in code:gmatch("%f[%w_]" .. map .. "%f[^%w_]()") do
+    local after = position --[[@as integer]]
     if not (code:find("^%.[%a_]", after) or code:find("^%[([\"'])[^\"']*%1%]", after)) then
       return true
     end

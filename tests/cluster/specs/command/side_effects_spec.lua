@@ -170,7 +170,7 @@ describe("a change that moves replicas", function()
 		end
 		fleet:add_broker("b5", { tags = { rack = "e" } })
 		assert.equal("b5", try({ resume = "rebalance" }).moves[1].to)
-		assert.equal(0, try({ resume = "liveness" }).move_count)
+		assert.same({ moves = {}, move_count = 0, leader_changes = 0, complete = true }, try { resume = "liveness" })
 		assert.equal(0, try({ cordoned = { b5 = true } }).move_count)
 		fleet.node:patch("/v1/cluster/members/b5", { placeable = false }, 200)
 		assert.equal("b5", try({ cordoned = { b5 = false } }).moves[1].to)

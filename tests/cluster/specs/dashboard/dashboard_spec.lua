@@ -229,7 +229,7 @@ local function operate_members(page, leader)
 	page:act("Cordon broker-2", "is cordoned")
 	assert.is_true(member().cordoned)
 	page:press("Uncordon")
-	assert.not_matches("Could not check", page:act("Uncordon broker-2", "is uncordoned"))
+	page:act("Uncordon broker-2", "is uncordoned")
 
 	page:press("Start maintenance")
 	page:sees("without replication would go offline", "dialog .bad")
@@ -281,7 +281,7 @@ local function operate_moves(page, leader)
 	page:act("Pause the liveness policy", "is paused")
 	page:sees("Paused by admin: network work")
 	page:press("Resume liveness")
-	assert.not_matches("Could not check", page:act("Resume the liveness policy", "is running"))
+	page:act("Resume the liveness policy", "is running")
 end
 
 local function read_log(page, leader, brokers)

@@ -145,6 +145,9 @@ local function apply(c, command, name, steps, show)
       end
       changes.show_warnings(result or {}, step.topic)
       changes.show_settings(step.policy and result or {})
+      if step.policy then
+        require("veena.policy.measures").warn_of_leftovers(c, result)
+      end
     end
     show(step.what)
   end

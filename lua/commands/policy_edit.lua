@@ -9,6 +9,7 @@ local directory = require "veena.directory"
 local files = require "veena.files"
 local folder = require "veena.policy.folder"
 local json = require "veena.json"
+local measures = require "veena.policy.measures"
 local results = require "veena.commands.policy_results"
 local review = require "veena.commands.policy_review"
 local stored = require "veena.policy.stored"
@@ -120,6 +121,7 @@ local function edit(c, call, draft, active)
   call.value = c:call("PUT", stored.path(kind), body)
   draft.is_done = true
   results.show_versions(call.value)
+  measures.warn_of_leftovers(c, call.value)
 end
 
 ---@param c table

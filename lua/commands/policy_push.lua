@@ -10,6 +10,7 @@ local directory = require "veena.directory"
 local findings = require "veena.policy.findings"
 local folder = require "veena.policy.folder"
 local json = require "veena.json"
+local measures = require "veena.policy.measures"
 local results = require "veena.commands.policy_results"
 local review = require "veena.commands.policy_review"
 local spec = require "veena.spec"
@@ -237,6 +238,26 @@ local function choose_request(p, call, plan, is_guarded)
   return build_request(p, call, plan.pushed, (over or is_guarded) and newest_of(plan.versions, plan.pushed) or nil)
 end
 
+-- A deploy of KIND=FILE pairs records the policies that it leaves unchanged, so that their rollback keeps them.
+---@param p veena.Push
+local function put_policies(c, p, path, body)
+  local unchanged = {}
+  if body.kinds and not p.read.dir then
+    for _, kind in ipairs(texts.sorted_keys(p.read.texts)) do
+      if not body.kinds[kind] then
+        table.insert(unchanged, kind)
+      end
+    end
+  end
+  body.unchanged_kinds = unchanged[1] and unchanged
+  local result, failure = client.try(c.call, c, "PUT", path, body)
+  if body.unchanged_kinds and failure and failure.answer and failure.answer.status == 400 then
+    body.unchanged_kinds = nil -- A leader before 0.7.0 rejects the field.
+    return client.try(c.call, c, "PUT", path, body)
+  end
+  return result, failure
+end
+
 -- If another push comes in between, this compares again: two jobs that push the same folder make one version. With
 -- --over or --commit, it never overwrites what the review has not seen.
 ---@param p veena.Push
@@ -247,7 +268,7 @@ local function send_push(c, call, p, plan, intent)
       break
     end
     local path, body = choose_request(p, call, plan, attempt <= GUARDED_ATTEMPTS)
-    local result, failure = client.try(c.call, c, "PUT", path, body)
+    local result, failure = put_policies(c, p, path, body)
     if result then
       return complete_result(result, p, plan)
     elseif failure and failure.code ~= "changed" or attempt > GUARDED_ATTEMPTS then
@@ -341,6 +362,7 @@ local function run_push(c, call)
     changes.show_settings(result)
     results.show_versions(result)
   end)
+  measures.warn_of_leftovers(c, result)
 end
 
 return {

@@ -3,7 +3,9 @@
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local deploys = require "veena.policy.deploys"
 local json = require "veena.json"
+local measures = require "veena.policy.measures"
 local output = require "veena.output"
 local review = require "veena.commands.policy_review"
 local stored = require "veena.policy.stored"
@@ -114,6 +116,30 @@ local function choose_version(c, kind, versions, active)
   end
 end
 
+-- The rollback restores the active version. That records it, so the next one concerns the deploy before.
+---@param versions veena.PolicyVersion[]
+---@param active veena.PolicyText
+---@param deploy integer
+local function keep_policy(c, call, versions, active, deploy)
+  local kind = call.args[1]
+  local newest = versions[1].version
+  local earlier = client.try(choose_version, c, kind, versions, active)
+  local advice = ("choose a version from `veena policy history %s`"):format(kind)
+  if earlier == 0 then
+    advice = ("run `veena policy rollback %s --file`"):format(kind)
+  elseif earlier then
+    advice = ("run `veena policy rollback %s %d`"):format(kind, earlier)
+  end
+  local method, path, body = build_request(kind, newest, call.options.note)
+  local conditional = c:if_match(('"%016x"'):format(newest))
+  changes.asker(changes.show_would)(conditional, call, method, path, body, "the rollback", function(result)
+    print(describe(result.policies[1], newest))
+  end)
+  io.stdout:flush()
+  io.stderr:write(("the deploy of version %d left the %s policy unchanged, so its rollback keeps that policy; to go " ..
+    "back further, %s\n"):format(deploy, kind, advice))
+end
+
 local function run_rollback(c, call)
   local kind, version = call.args[1], call.args[2] and read_number("rollback", call.args[2])
   if version == 0 then
@@ -121,6 +147,10 @@ local function run_rollback(c, call)
   end
   local versions = stored.history(c, kind)
   local active = stored.read(c, kind, versions[1])
+  local deploy = active and not (version or call.options.file) and deploys.find_unchanged(c, kind, versions)
+  if deploy then
+    return keep_policy(c, call, versions, active --[[@as veena.PolicyText]], deploy)
+  end
   version = version or call.options.file and 0 or choose_version(c, kind, versions, active)
   local method, path, body = build_request(kind, version, call.options.note)
   local dry = c:call(method, with_dry_run(path), body)
@@ -139,6 +169,7 @@ local function run_rollback(c, call)
     changes.show_settings(result)
     print(describe(result.policies[1], version))
   end)
+  measures.warn_of_leftovers(c, call.value)
 end
 
 commands.rollback = {
@@ -294,6 +325,7 @@ local function run_undo(c, call)
       print(describe(p, restored[p.kind]))
     end
   end)
+  measures.warn_of_leftovers(c, result)
 end
 
 commands.undo = {

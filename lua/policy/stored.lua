@@ -20,6 +20,7 @@ stored.VERSIONS_KEPT = 32 -- of each kind
 ---@field copy_of? integer the version that a rollback restored
 ---@field params? table<string, any>
 ---@field engine? string
+---@field unchanged_kinds? string[] the other kinds that its deploy included without a change
 
 ---@param kind string
 ---@param action? string

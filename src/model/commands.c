@@ -502,6 +502,7 @@ static const struct field policy_push_7_fields[] = {
 	FIELD(STR_MAP, cmd_policy_push, replaced_settings, "replaced_settings", OMIT),
 	FIELD(STR_MAP, cmd_policy_push, engines, "engines", OMIT),
 	FIELD(STR, cmd_policy_push, repair_params, "repair_params", OMIT),
+	FIELD(STR_LIST, cmd_policy_push, unchanged_kinds, "unchanged_kinds", OMIT),
 };
 const struct record_type cmd_policy_push_7_type = RECORD_TYPE("policy push", cmd_policy_push, policy_push_7_fields);
 

@@ -588,6 +588,7 @@ struct cmd_policy_push {
 	struct str_map settings, replaced_settings; /* as in struct policy_version; from POLICY_PUSH_4 on */
 	struct str_map engines;                     /* by kind; from POLICY_PUSH_5 on */
 	struct str repair_params;                   /* as in struct policy_version; only in POLICY_PUSH_7 */
+	struct str_list unchanged_kinds;            /* the same */
 };
 
 /* 87: a new version of a kind that is an older one, or the end of what was pushed */

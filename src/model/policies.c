@@ -58,6 +58,7 @@ static const struct field policy_version_fields[] = {
 	FIELD(STR_MAP, policy_version, replaced_settings, "replaced_settings", OMIT),
 	FIELD(STR, policy_version, engine, "engine", OMIT),
 	FIELD(STR, policy_version, repair_params, "repair_params", OMIT),
+	FIELD(STR_LIST, policy_version, unchanged_kinds, "unchanged_kinds", OMIT),
 };
 const struct record_type policy_version_type = RECORD_TYPE("policy version", policy_version, policy_version_fields);
 
@@ -82,6 +83,7 @@ const struct record_type policy_put_type = RECORD_TYPE("policy", policy_put, pol
 static const struct field policies_put_fields[] = {
 	FIELD(STR_MAP, policies_put, kinds, "kinds", FIELD_REQUIRED),
 	FIELD(STR_MAP, policies_put, lib, "lib", OPTIONAL),
+	FIELD(STR_LIST, policies_put, unchanged_kinds, "unchanged_kinds", OPTIONAL),
 	FIELD(STR, policies_put, note, "note", OPTIONAL),
 	FIELD(OPT_U64, policies_put, expected_version, "expected_version", 0),
 };

@@ -74,6 +74,8 @@ struct policy_version {
 	/* Of a rebalance policy with rules: its effective parameters as a JSON object, with which the core plans the
 	 * repairs if it no longer loads. Otherwise empty. */
 	struct str repair_params;
+	/* The other kinds that the deploy included without a change. Their rollback keeps them. From format 7 on. */
+	struct str_list unchanged_kinds;
 };
 
 /* An operator's brake on a kind. */
@@ -95,6 +97,7 @@ struct policy_put {
 
 struct policies_put {
 	struct str_map kinds, lib;
+	struct str_list unchanged_kinds; /* as in struct policy_version */
 	struct str note;
 	struct opt_u64 expected_version; /* the newest of these kinds; 0 = none was pushed yet */
 };

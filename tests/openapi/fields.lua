@@ -59,6 +59,8 @@ return function(limits)
 		["policy_try.kinds"] = { maxProperties = limits.POLICY_KIND_COUNT,
 			description = "Sources to use in place of the active policies of other kinds" },
 		["policies_rollback.policies"] = { minItems = 1, maxItems = limits.POLICY_KIND_COUNT },
+		["policies_put.unchanged_kinds"] = { maxItems = limits.POLICY_KIND_COUNT,
+			description = "The kinds that the deploy included without a change" },
 		["policies_rollback.expected_version"] = about("Fail unless this is the newest version of these kinds"),
 		["rollback_target.version"] = about("The version to restore, or 0 for the file or built-in policy"),
 		["scenario.drain"] = { maxItems = 1000 },

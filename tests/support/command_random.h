@@ -301,6 +301,10 @@ static inline struct str_list dice_list(struct command_dice *d, const struct rec
 	if (strcmp(t->name, "topic") == 0)
 		return (struct str_list){ 0 };
 	struct str *items = arena_zalloc(&d->arena, 3 * sizeof(*items));
+	if (strcmp(f->name, "unchanged_kinds") == 0) { /* of policies */
+		items[0] = STR_LIT("layout");
+		return (struct str_list){ items, 1 };
+	}
 	const bool members = strcmp(f->name, "replicas") == 0 || strcmp(f->name, "members") == 0;
 	const size_t from = dice_roll(d, 2);
 	size_t n = 0;

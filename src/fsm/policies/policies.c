@@ -223,6 +223,7 @@ int fsm_policy_push_4(struct apply *a, const void *command)
 			.engine = value_of(&c->engines, c->kinds.items[i].key),
 			.author = c->author,
 			.note = c->note,
+			.unchanged_kinds = c->unchanged_kinds,
 			.at_ms = (int64_t)a->time_ms,
 		};
 		if (kinds[i] == POLICY_PLACEMENT) {
@@ -269,6 +270,7 @@ int fsm_policy_return_4(struct apply *a, const void *command)
 	v.note = c->note;
 	v.at_ms = (int64_t)a->time_ms;
 	v.copy_of = c->to;
+	v.unchanged_kinds = (struct str_list){ 0 };
 	v.settings = c->settings;
 	v.replaced_settings = c->replaced_settings;
 	return store_version(a, kind, &v);

@@ -269,6 +269,17 @@ void svc_decision_restrict(struct svc *s, struct store_txn *txn, const struct sv
 	svc_view_restrict(body, minimal ? SVC_VIEW_FORMAT_2_MINIMAL : SVC_VIEW_FORMAT_2);
 }
 
+static void put_unchanged_kinds(struct json_writer *w, const struct policy_version *v)
+{
+	if (v->unchanged_kinds.count == 0)
+		return;
+	json_key(w, "unchanged_kinds");
+	json_begin_array(w);
+	for (size_t i = 0; i < v->unchanged_kinds.count; i++)
+		json_put_str(w, v->unchanged_kinds.items[i]);
+	json_end_array(w);
+}
+
 int svc_policy_history(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
 	struct json_writer w = { .out = &a->body };
@@ -301,6 +312,7 @@ int svc_policy_history(struct svc *s, struct store_txn *txn, const struct svc_re
 		put_params(&w, v);
 		if (v->copy_of)
 			json_field_u64(&w, "copy_of", v->copy_of);
+		put_unchanged_kinds(&w, v);
 		json_key(&w, "lib");
 		json_begin_array(&w);
 		for (size_t i = 0; i < v->lib.count; i++)

@@ -114,6 +114,10 @@ static bool check_push(struct svc_task *t, struct svc_answer *a)
 		         STR_ARG(p->kinds.items[i].key));
 		return false;
 	}
+	for (size_t i = 0; i < p->unchanged_kinds.count; i++) {
+		if (i >= POLICY_KIND_COUNT || !policy_kind_find(p->unchanged_kinds.items[i], &kind))
+			return svc_bad_field(a, "unchanged_kinds", "unchanged_kinds: must be a list of policy kinds");
+	}
 	if (p->lib.count > POLICY_MODULES_MAX)
 		return svc_bad_field(a, "lib", "lib: at most 32 modules are allowed");
 	for (size_t i = 0; i < p->lib.count; i++) {
@@ -302,6 +306,7 @@ static struct cmd_policy_push push_command(const struct svc_task *t)
 		.params = w->smoke.overrides,
 		.engines = w->smoke.engines,
 		.repair_params = w->smoke.repair_params,
+		.unchanged_kinds = p->unchanged_kinds,
 		.settings = w->fleet.stored,
 		.replaced_settings = w->fleet.replaced,
 		.author = svc_actor(&t->rq.principal),
@@ -311,7 +316,7 @@ static struct cmd_policy_push push_command(const struct svc_task *t)
 
 static unsigned push_type(const struct policy_write *w)
 {
-	if (w->smoke.repair_params.len > 0)
+	if (w->smoke.repair_params.len > 0 || w->body.unchanged_kinds.count > 0)
 		return CMD_POLICY_PUSH_7;
 	if (w->smoke.engines.count > 0)
 		return CMD_POLICY_PUSH_5;
@@ -399,6 +404,9 @@ static enum svc_verdict push_check(struct svc_task *t, struct store_txn *txn, st
 		RETURN_UNLESS_OK(svc_write_require_entry(t, CMD_MEMBER_WITHHOLD_6, a));
 	if (w->smoke.needs_format_5)
 		RETURN_UNLESS_OK(svc_write_require_entry(t, CMD_MEMBER_WITHHOLD, a));
+	/* The list only guides a later rollback, so it must not hold up a push during an upgrade. */
+	if (!svc_write_entry_enabled(t, CMD_POLICY_PUSH_7))
+		w->body.unchanged_kinds = (struct str_list){ 0 };
 	const struct cmd_policy_push cmd = push_command(t);
 
 	return svc_write_add(t, txn, push_type(w), &cmd, a, rc);

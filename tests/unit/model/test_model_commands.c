@@ -194,7 +194,8 @@ static const struct {
 	{ 163, "migrate to format 7", "rows" },
 	{ 164, "move cause", "topic partition target cause" },
 	{ 165, "policy push with rebalance rules",
-	  "version kinds lib? author note? params? settings? replaced_settings? engines? repair_params?" },
+	  "version kinds lib? author note? params? settings? replaced_settings? engines? repair_params? "
+	  "unchanged_kinds?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

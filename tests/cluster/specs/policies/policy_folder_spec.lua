@@ -37,6 +37,34 @@ describe("a folder of policies", function()
 		sh:ok("veena policy diff p --exit-code", "no difference")
 	end)
 
+	harness.case("is rolled back deploy by deploy, if it is pushed as pairs", folder.options(), function(c)
+		local node, sh = c:leader(), folder.write(c)
+		local function deploy(files, layout, admission)
+			sh:write("p/layout.lua", folder.LAYOUT .. "-- " .. layout)
+			sh:write("p/admission.lua", folder.ADMISSION .. "-- " .. admission)
+			return sh:ok(PUSH .. files)
+		end
+		local function mark_of(kind) return node:get("/v1/policies/" .. kind).body:match("%-%- (%u%d)$") end
+		local function roll_back(first, second)
+			local out = sh:ok(("veena policy rollback %s && veena policy rollback %s"):format(first, second))
+			return { mark_of("layout"), mark_of("admission") }, out
+		end
+		local PAIRS = "layout=p/layout.lua admission=p/admission.lua"
+		deploy(PAIRS, "L1", "A1")
+		assert.matches("layout is at version 1 already", deploy(PAIRS, "L1", "A2"))
+		deploy(PAIRS, "L2", "A2")
+		deploy(PAIRS, "L2", "A3")
+		assert.matches("nothing was changed", deploy(PAIRS, "L2", "A3"))
+		sh:ok("veena policy rollback layout --dry-run", "keeps that policy")
+		local marks, out = roll_back("layout", "admission")
+		assert.same({ "L2", "A2" }, marks)
+		assert.matches("deploy of version 4 left the layout policy unchanged.*`veena policy rollback layout 1`", out)
+		assert.same({ "L1", "A2" }, (roll_back("admission", "layout")))
+		assert.same({ "L1", "A1" }, (roll_back("admission", "layout")))
+		deploy("p", "L1", "A4")
+		sh:ok("veena policy rollback layout", "rolled layout back to the file or built-in policy")
+	end)
+
 	harness.case("names its mistakes, and changes nothing", folder.options(), function(c)
 		local node, sh = folder.setup(c)
 		sh:exits(1, "mkdir empty && veena policy push empty", "empty has no policy")

@@ -4432,6 +4432,7 @@ components:
         leader: { type: string }
         logs: { type: array, items: { $ref: "#/components/schemas/reported_log" } }
         missing: { type: boolean }
+        outdated: { type: boolean }
         partition: { type: integer, format: int64, minimum: 0 }
         restored_leader: { type: string }
         topic: { type: string }
@@ -5760,6 +5761,11 @@ components:
           description: "Lua modules by name"
           maxProperties: 32
         note: { type: string, maxLength: 1024 }
+        unchanged_kinds:
+          type: array
+          description: "The kinds that the deploy included without a change"
+          items: { type: string }
+          maxItems: 8
       required: [kinds]
     policies_rollback:
       type: object
@@ -5962,6 +5968,7 @@ components:
         params: { type: object, additionalProperties: {} }
         sha256: { type: string }
         source: { type: string }
+        unchanged_kinds: { type: array, items: { type: string } }
         version: { type: integer, format: int64, minimum: 0 }
       required: [version, source, author, at, note, lib]
     policy_warning:
@@ -6046,12 +6053,15 @@ components:
         held_again: { type: integer, format: int64, minimum: 0 }
         members_at_risk: { type: array, items: { type: string } }
         more: { type: boolean }
+        outdated: { type: integer, format: int64, minimum: 0 }
         reason: { type: string, enum: [restore, load, rollback] }
         refused: { type: array, items: { $ref: "#/components/schemas/refusal" } }
         resumed: { type: integer, format: int64, minimum: 0 }
+        retained: { type: array, items: { $ref: "#/components/schemas/retained_topic" } }
         setting_count: { type: integer, format: int64, minimum: 0 }
         settings: { type: array, items: { $ref: "#/components/schemas/guessed_setting" } }
         waiting_for: { type: array, items: { type: string } }
+        was_deleted: { type: boolean }
         witnesses: { type: array, items: { $ref: "#/components/schemas/witness" } }
         would_start_empty: { type: integer, format: int64, minimum: 0 }
       required:
@@ -6515,6 +6525,13 @@ components:
         leo: { type: integer, format: int64, minimum: 0 }
         member: { type: string }
       required: [member, epoch, leo, at_risk]
+    retained_topic:
+      type: object
+      properties:
+        members: { type: array, items: { type: string } }
+        settings: { type: object, additionalProperties: {} }
+        topic_id: { type: string }
+      required: [topic_id, members]
     rollback_target:
       type: object
       additionalProperties: false

@@ -136,6 +136,19 @@ local function refusal_step(report)
   return step
 end
 
+-- Returns the step for a partition of a deleted topic that has only outdated logs, or nil.
+---@param report table
+---@return string?
+local function outdated_step(report)
+  for _, d in ipairs(report.differences) do
+    if d.outdated then
+      return ("%s/%d has only logs that were out of sync; start a broker that was in sync and run `veena recovery "
+        .. "adopt`, or serve them with `veena recovery release %s/%d --accept-data-loss`")
+        :format(d.topic, d.partition, d.topic, d.partition)
+    end
+  end
+end
+
 local function next_step(report)
   local counts, reason = report.counts, reason_of(report)
   local absent_step, refused_step = absent_member_step(report), refusal_step(report)
@@ -147,6 +160,8 @@ local function next_step(report)
   elseif reason == "load" and report.at_risk + report.difference_count == 0 then
     return "nothing: no broker has reported old data, and the hold can stay"
       .. (#report.waiting_for == 0 and "; `veena recovery finish` lifts it" or "")
+  elseif report.outdated and outdated_step(report) then
+    return outdated_step(report)
   elseif counts.adopting then
     return "wait for the brokers to report again; if one cannot, run `veena recovery release`"
   elseif #report.waiting_for > 0 and report.held > 0 and awaits_only_logs(report) then
@@ -244,6 +259,10 @@ end
 ---@param report table
 ---@param release table|false the body of the request, if it is a release
 local function show_left_held(report, release)
+  if report.outdated then
+    io.stderr:write(("veena: warning: %d partition(s) stay held, because they have only logs that were out of sync; "
+      .. "see `veena recovery status`\n"):format(report.outdated))
+  end
   if release and not release.accept_data_loss and (report.would_start_empty or 0) > 0 then
     print(("%d partition(s) stay held, because they could start empty and %s may store them; --accept-data-loss "
       .. "starts them anyway"):format(report.would_start_empty, table.concat(report.waiting_for, ", ")))
@@ -271,6 +290,7 @@ local function run(c, call, action, body)
       end
       if action == "adopt" and not report.more then
         tables.show_settings(report)
+        show_left_held(report, false)
       elseif action == "release" and not report.more then
         show_left_held(report, body)
       end

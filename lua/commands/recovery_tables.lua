@@ -27,6 +27,9 @@ function tables.show_differences(report)
         :format(log.member, log.epoch, log.leo, log.at_risk and " at risk" or "", d.missing and " (missing)" or "")
     end
     local leader = d.would_start_empty and "(could start empty)" or d.leader
+    if d.outdated then
+      leader = "(only outdated logs)"
+    end
     return d.restored_leader or "", leader or "", table.concat(logs, ", ")
   end)
 end

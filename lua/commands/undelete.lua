@@ -6,13 +6,17 @@ local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local dry_run = require "veena.commands.dry_run"
 local dump = require "veena.commands.dump"
+local dump_format = require "veena.dump.format"
+local files = require "veena.files"
 local json = require "veena.json"
 local output = require "veena.output"
 local term = require "veena.term"
 
 local POLL_S, REPORTS_WAIT_S, PAUSE_S = 0.25, 60, 600
+local LIFT_WAIT_S = 5 -- Running brokers report at their next heartbeat.
 local PAUSE_REASON = "undeleting %s"
 local COMMAND = "topics undelete"
+local HOLD_LIFTED = "the hold is lifted, because no broker has reported logs of a deleted topic"
 local HOLD_STAYS = "the hold stays active; once no other deleted topic is needed, lift it with `veena recovery finish`"
 
 local function fail(format, ...)
@@ -39,16 +43,56 @@ local function find_current_id(c, name)
   end
 end
 
--- Returns the topic's report once every broker has sent an inventory that is newer than the hold.
-local function await_reports(c, call, name)
+-- Returns the servers' records of the deleted topic, or of every topic that had its name.
+---@param report table
+---@param id string?
+---@return { topic_id: string, members: string[], settings: table? }[]
+local function list_records(report, id)
+  local records = {}
+  for _, record in ipairs(report.retained or {}) do
+    if not id or record.topic_id == id then
+      table.insert(records, record)
+    end
+  end
+  return records
+end
+
+-- Returns the members that may store the topic and have not reported. Without a record, any member may store it.
+---@param report table
+---@param id string?
+---@return string[]
+local function list_awaited(report, id)
+  local records = list_records(report, id)
+  local is_own = {}
+  for _, record in ipairs(records) do
+    for _, member in ipairs(record.members) do
+      is_own[member] = true
+    end
+  end
+  local awaited = {}
+  for _, member in ipairs(report.waiting_for) do
+    if is_own[member] or not records[1] then
+      table.insert(awaited, member)
+    end
+  end
+  return awaited
+end
+
+-- Returns the topic's report once its brokers have sent an inventory that is newer than the hold.
+---@param id string? nil if the id is not chosen yet
+local function await_reports(c, call, name, id)
   local deadline = os.time() + (call.options["wait-s"] or REPORTS_WAIT_S)
   while true do
     local report = c:call("GET", client.path("/v1/recovery", { topic = name }))
-    if #report.waiting_for == 0 then
+    local awaited = list_awaited(report, id)
+    if #awaited == 0 then
       return report
+    elseif os.time() >= deadline and report.was_deleted == false and not report.retained[1] then
+      fail("%s did not report, and the servers know of no deleted topic %s; %s", table.concat(awaited, ", "), name,
+        HOLD_STAYS)
     elseif os.time() >= deadline then
       fail("%s did not report; the hold keeps the data, so run this command again once every broker is running, or "
-        .. "see docs/operations/recovery.md#undo-a-delete", table.concat(report.waiting_for, ", "))
+        .. "see docs/operations/recovery.md#undo-a-delete", table.concat(awaited, ", "))
     end
     term.sleep(POLL_S)
   end
@@ -99,7 +143,26 @@ local function plan_adoption(c, call, body, current, report)
   return plan
 end
 
--- Names the partitions that no broker stores. Only the file shows those that follow the last stored one.
+---@param report table of this topic alone
+local function warn_of_outdated_logs(report, name)
+  local shown = 0
+  for _, difference in ipairs(report.differences) do
+    if difference.outdated then
+      local partition = ("%s/%d"):format(name, difference.partition)
+      local log = difference.logs[1]
+      shown = shown + 1
+      warn("%s stays held: its best log, on %s up to offset %d, was not in sync and may lack acknowledged records; "
+        .. "to serve it anyway, run `veena recovery release %s --accept-data-loss`", partition, log.member, log.leo,
+        files.shell_word(partition))
+    end
+  end
+  if (report.outdated or 0) > shown then
+    warn("%d more partition(s) of %s stay held for the same reason", report.outdated - shown, name)
+  end
+end
+
+-- Names the partitions that no broker stores. Without the servers' record, only the file shows those that follow the
+-- last stored one.
 ---@param plan table
 ---@param body { topic: string, topic_id: string }
 ---@param entries table[]?
@@ -195,6 +258,27 @@ local function has_guesses(report)
   return first ~= nil and first.is_adopted
 end
 
+-- A line as `dump` writes it describes the whole topic. A shorter one gets what it omits from the servers' record.
+---@param entries veena.DumpEntry[] changed in place
+---@param settings table<string, any>
+local function fill_from_record(entries, settings)
+  for _, entry in ipairs(entries) do
+    local is_short = false
+    for field in pairs(dump_format.ALWAYS_DUMPED) do
+      is_short = is_short or entry[field] == nil
+    end
+    if entry.kind == "topic" and is_short then
+      local replicas = tonumber(entry.replicas) or settings.replicas
+      entry.min_in_sync = entry.min_in_sync or math.min(settings.min_in_sync, replicas)
+      for field, value in pairs(settings) do
+        if entry[field] == nil then
+          entry[field] = value
+        end
+      end
+    end
+  end
+end
+
 -- Returns what there is to do: the adoption's `body`, whether the topic `is_back` already, and the `steps` that apply
 -- the file. The file replaces guessed settings, but never those of a topic that was not brought back.
 local function plan_undelete(c, call, report, entries)
@@ -203,7 +287,12 @@ local function plan_undelete(c, call, report, entries)
   local body = { topic = name, topic_id = call.options.id or choose_id(report, name, current) }
   local plan = { body = body, current = current, is_back = body.topic_id == current }
   local adoption = not plan.is_back and plan_adoption(c, call, body, current, report)
+  local record = list_records(report, body.topic_id)[1]
+  if entries and not current and record and record.settings then
+    fill_from_record(entries, record.settings)
+  end
   plan.steps = entries and dump.plan_topic(c, COMMAND, file, entries)
+  plan.adoption = adoption
   if adoption then
     warn_of_missing_logs(adoption, body, entries)
   elseif plan.steps and plan.steps[1] and not has_guesses(report) then
@@ -244,12 +333,13 @@ end
 local function preview(c, call)
   local name, entries = call.args[1], read_entries(call)
   local report = c:call("GET", client.path("/v1/recovery", { topic = name }))
-  local has_reports = report.all_deletions and #report.waiting_for == 0
+  local has_reports = report.all_deletions and #list_awaited(report, call.options.id) == 0
   local would = {}
   local steps
   if has_reports then
     local plan = plan_undelete(c, call, report, entries)
     steps = plan.steps
+    warn_of_outdated_logs(plan.adoption or report, name)
     would[1] = plan.is_back and ("bring nothing back, because %s exists with the id %s"):format(name, plan.current)
       or ("bring back %s with the id %s"):format(name, plan.body.topic_id)
   else
@@ -270,6 +360,78 @@ local function preview(c, call)
   end)
 end
 
+local function stores_deleted_topic(c, report)
+  local current = {}
+  for _, log in ipairs(report.deletable) do
+    current[log.topic] = current[log.topic] or find_current_id(c, log.topic)
+    if log.topic_id ~= current[log.topic] then
+      return true
+    end
+  end
+  return report.deletable_count > #report.deletable
+end
+
+-- The name or the file may be mistyped, so the hold is needed while brokers store any deleted topic. It is also needed
+-- for a broker that has not reported, if that one may store this topic.
+local function is_hold_needed(c, call, name)
+  local deadline = os.time() + math.min(call.options["wait-s"] or LIFT_WAIT_S, LIFT_WAIT_S)
+  local own = c:call("GET", client.path("/v1/recovery", { topic = name }))
+  local function may_be_unreported()
+    return own.was_deleted ~= false and #list_awaited(own, call.options.id) > 0
+  end
+  while #own.waiting_for > 0 and not own.deletable[1] and os.time() < deadline do
+    term.sleep(POLL_S)
+    own = c:call("GET", client.path("/v1/recovery", { topic = name }))
+  end
+  local report = c:call("GET", "/v1/recovery")
+  local has_other_work = report.reason ~= "load" or report.held + report.difference_count + report.at_risk > 0
+  return has_other_work or may_be_unreported() or stores_deleted_topic(c, report)
+end
+
+-- Returns true if it has lifted the hold. A finish waits for every member unless it accepts a loss, but those members
+-- are then only as they were before this command.
+local function lift_needless_hold(c, call, name)
+  if is_hold_needed(c, call, name) then
+    return false
+  end
+  return not c:call("POST", "/v1/recovery/finish", { accept_data_loss = true }).active
+end
+
+-- It changes nothing.
+---@return { plan: table, entries: veena.DumpEntry[]?, has_record: boolean }
+local function prepare(c, call, name)
+  local entries, failure = client.try(read_entries, call)
+  if failure then
+    failure.message = ("%s; %s"):format(failure.message, HOLD_STAYS)
+    error(failure, 0)
+  end
+  local report = await_reports(c, call, name, call.options.id)
+  -- The brokers may have shown an id that is older than the records, and so may be on any member.
+  local id = call.options.id or choose_id(report, name, find_current_id(c, name))
+  if #list_awaited(report, id) > 0 then
+    report = await_reports(c, call, name, id)
+  end
+  local plan = plan_undelete(c, call, report, entries)
+  return { plan = plan, entries = entries, has_record = list_records(report, plan.body.topic_id)[1] ~= nil }
+end
+
+-- The hold comes first, because brokers may be about to delete the logs.
+local function hold_and_prepare(c, call, name)
+  local was_held = c:call("GET", client.path("/v1/recovery", { topic = name })).active
+  c:call("POST", "/v1/recovery/hold", { all_deletions = true })
+  say(call, "the recovery hold is active, so brokers delete nothing; waiting for their reports")
+  local prepared, failure = client.try(prepare, c, call, name)
+  if prepared then
+    return prepared
+  end
+  ---@cast failure table
+  if not was_held and client.try(lift_needless_hold, c, call, name) then
+    local cause = failure.message:match("^(.-); the hold ") or failure.message
+    failure.message = ("%s; %s"):format(cause, HOLD_LIFTED)
+  end
+  error(failure, 0)
+end
+
 ---@param c table
 ---@param call table
 local function undelete(c, call)
@@ -280,14 +442,9 @@ local function undelete(c, call)
   elseif call.options.replace then
     dry_run.confirm(call, ("A newer topic %s stops serving its own records. Continue?"):format(output.clean(name)))
   end
-  c:call("POST", "/v1/recovery/hold", { all_deletions = true })
-  say(call, "the recovery hold is active, so brokers delete nothing; waiting for their reports")
-  local entries, failure = client.try(read_entries, call)
-  if failure then
-    failure.message = ("%s; %s"):format(failure.message, HOLD_STAYS)
-    error(failure, 0)
-  end
-  local plan = plan_undelete(c, call, await_reports(c, call, name), entries)
+  local prepared = hold_and_prepare(c, call, name)
+  local plan = prepared.plan
+  local entries = prepared.entries
   if plan.steps and not plan.is_back then
     adopt_with_file(c, call, plan.body, plan.steps)
   else
@@ -301,11 +458,18 @@ local function undelete(c, call)
   end
   say(call, outcome:format(name, plan.body.topic_id))
   if not plan.is_back and not entries then
-    say(call, plan.current and describe_kept_settings(c, name)
-      or "check its partition count, which ends at the last partition that a broker still stores")
+    if plan.current then
+      say(call, describe_kept_settings(c, name))
+    elseif prepared.has_record then
+      io.stdout:flush()
+      io.stderr:write(output.clean(name), " has its former partitions, replicas and numeric settings; its labels and ",
+        "schemas come only from --from\n")
+    else
+      say(call, "check its partition count, which ends at the last partition that a broker still stores")
+    end
   end
   end_pause(c, call, name)
-  await_reports(c, call, name)
+  warn_of_outdated_logs(await_reports(c, call, name, plan.body.topic_id), name)
   local result, response = c:call("GET", "/v1/recovery")
   output.answer(call, result, response, function()
     local tables = require "veena.commands.recovery_tables"

@@ -25,6 +25,7 @@
 #include "fsm/changes/changes_internal.h"
 #include "fsm/members/members_internal.h"
 #include "fsm/policies/policies_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 #include "fsm/remotes/remotes_internal.h"
 
 #define REFUSED_LATE ERR_REFUSED
@@ -237,6 +238,8 @@ static int apply_command(struct fsm *f, struct apply *a, const struct entry *ent
 	if (rc == 0)
 		rc = run_commands(a, &view, &result->command);
 	a->entry = NULL;
+	if (rc == 0 && format_of(a) >= FSM_FORMAT_7)
+		rc = retained_expire(a);
 	if (rc == 0 && view.header.has_idem)
 		rc = idem_keep(a, &view.header);
 	if (rc == 0)

@@ -5,7 +5,7 @@
 #include "fsm/members/members_internal.h"
 #include "fsm/partitions/partitions_internal.h"
 #include "fsm/partitions/redundancy.h"
-#include "fsm/recovery/recovery.h"
+#include "fsm/recovery/retained.h"
 #include "fsm/topics/topics_internal.h"
 
 struct check {
@@ -143,6 +143,15 @@ static int check_topic(struct check *c, struct str key, struct str value)
 	if (t.packed.schema_version != (h.count ? h.items[h.count - 1].version : 0))
 		return wrong(c, STORE_X_TOPIC, key, "the schema version does not match the rows");
 	return 0;
+}
+
+static int check_retained(struct check *c)
+{
+	struct str key;
+	const int rc = retained_check(c->txn, &key);
+	if (rc == ERR_CORRUPT)
+		return wrong(c, STORE_X_RECOVERY, key, "the records of deleted topics do not match their index");
+	return rc ? failed(c, rc) : 0;
 }
 
 /* ---- assignments ---- */
@@ -490,6 +499,8 @@ int fsm_check(struct store_txn *txn, struct err *e)
 		rc = for_each(&c, STORE_X_BY_MEMBER, check_held);
 	if (rc == 0)
 		rc = for_each(&c, STORE_X_PENDING, check_move_causes);
+	if (rc == 0)
+		rc = check_retained(&c);
 	if (rc == 0)
 		rc = check_row_counts(&c);
 	if (rc == 0)

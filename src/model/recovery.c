@@ -135,5 +135,6 @@ static const struct field held_partition_fields[] = {
 	FIELD(BOOL, held_partition, pinned, "pinned", FIELD_OMITEMPTY),
 	FIELD(STR, held_partition, late_member, "late_member", FIELD_OMITEMPTY),
 	FIELD(BOOL, held_partition, is_chosen, "is_chosen", FIELD_OMITEMPTY),
+	FIELD(STR_LIST, held_partition, replicas, "replicas", FIELD_OMITEMPTY),
 };
 const struct record_type held_partition_type = RECORD_TYPE("held partition", held_partition, held_partition_fields);

@@ -88,7 +88,7 @@ struct cmd_recovery_finish {
 	uint64_t evidence; /* of the struct fsm_recovery that the proposer saw */
 };
 
-/* What the restored state knew about a held partition. */
+/* What the restored state knew about a held partition, or the servers when they deleted its topic. */
 struct held_partition {
 	struct str leader;
 	uint64_t epoch;
@@ -96,6 +96,7 @@ struct held_partition {
 	bool pinned;
 	struct str late_member; /* These two are from struct cmd_recovery_rehold. */
 	bool is_chosen;
+	struct str_list replicas; /* Only after a deletion; `in_sync` then includes the eligible replicas. */
 };
 
 static inline bool recovery_list_has(const struct str_list *list, struct str id)

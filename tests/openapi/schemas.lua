@@ -75,12 +75,14 @@ return {
 		differences:difference[] difference_count:uint deletable:deletable_log[] deletable_count:uint at_risk:uint
 		refused?:refusal[]
 		resumed:uint more:bool all_deletions?:bool witnesses?:witness[] members_at_risk?:string[] adoptable?:uint
-		held_again?:uint would_start_empty?:uint settings?:guessed_setting[] setting_count?:uint]],
+		held_again?:uint would_start_empty?:uint settings?:guessed_setting[] setting_count?:uint
+		outdated?:uint was_deleted?:bool retained?:retained_topic[] ]],
+	retained_topic = "topic_id members:string[] settings?:any{}",
 	guessed_setting = "topic setting value:uint reported?:uint replicas:uint is_adopted:bool",
 	refusal = "member kind:(broker,worker) code message cluster_id?",
 	witness = "member user? seen_index?:uint log_index?:uint",
 	difference = "kind topic topic_id partition:uint restored_leader? leader? can_choose?:bool absent_member? "
-		.. "missing?:bool would_start_empty?:bool logs:reported_log[]",
+		.. "missing?:bool outdated?:bool would_start_empty?:bool logs:reported_log[]",
 	reported_log = "member epoch:uint leo:uint at_risk:bool at_risk_from?:uint",
 	deletable_log = "kind topic topic_id partition:uint +reported_log",
 	recovery_terms = "recovery?:recovery_notice rolled_back?:bool",
@@ -154,7 +156,8 @@ return {
 	policy_warning = [[code message advisory?:bool rule? count?:uint example? goal? goals? hook? topic? problem? reason?
 		name? expected? module? file? line?:uint property? seed?:int count_now?:uint refusal?]],
 	policy_history = "versions:policy_version[]",
-	policy_version = "version:uint source sha256? engine? author at:int note copy_of?:uint lib:string[] params?:any{}",
+	policy_version = "version:uint source sha256? engine? author at:int note copy_of?:uint lib:string[] params?:any{} "
+		.. "unchanged_kinds?:string[]",
 	policy_try = [[source? kinds?:string{} lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}
 		assignment?:string|any{} old?:json_schema new?:json_schema request?:any{} passes?:uint view?:bool
 		page_token? params?:any{} show_params?:bool simulate?:scenario side_effects?:state_change]],

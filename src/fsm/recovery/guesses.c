@@ -1,6 +1,7 @@
 /* Find the settings of a topic that a recovery has guessed, or that the brokers' logs contradict.
  *
- *   x_recovery   "guessed" \0 topic \0 id -> u8 the replica count, u8 1 if the topic was created from the reports */
+ *   x_recovery   "guessed" \0 topic \0 id -> u8 the guessed replica count or 0, u8 1 if an adoption created the topic
+ */
 #include "fsm/recovery/guesses.h"
 
 #include "fsm/recovery/recovery_internal.h"

@@ -20,6 +20,12 @@ struct topic_guesses {
 	uint32_t reported_replicas; /* The count that the reports suggest if it is above `replicas`, or 0. */
 };
 
+/* A topic that is created from its record (retained.h) lacks only its labels. */
+static inline bool guesses_cover_numbers(const struct topic_guesses *g)
+{
+	return g->is_created && g->guessed_replicas > 0;
+}
+
 struct inventory_row;
 
 /* `rows` are the reports of the topic's id, in the order of their partitions. */

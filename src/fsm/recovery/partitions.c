@@ -8,6 +8,7 @@
 #include "base/fault.h"
 #include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/recovery/retained.h"
 #include "fsm/serving/serving_internal.h"
 #include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers_internal.h"
@@ -202,6 +203,18 @@ int recovery_hold_again(struct apply *a, const struct place *p, const struct cmd
 
 /* ---- adopting a topic ---- */
 
+static int insert_topic(struct apply *a, const struct topic *topic, const struct topic_extra *options)
+{
+	struct topic_extra defaults;
+	struct topic_state state;
+	int rc = topic_state_clear_rows(a, topic->name);
+	if (rc == 0)
+		rc = topic_state_insert(a, topic);
+	if (rc == 0)
+		rc = topic_extra_begin(a, topic->name, topic->id, &state, &defaults);
+	return rc ? rc : topic_extra_end(a, &state, options);
+}
+
 /* The real retention is unknown, so the topic keeps its records forever. */
 static int create_topic(struct apply *a, const struct cmd_recovery_topic *c)
 {
@@ -214,17 +227,52 @@ static int create_topic(struct apply *a, const struct cmd_recovery_topic *c)
 		.max_acked_ahead_per_partition = TOPIC_DEFAULT_MAX_ACKED_AHEAD,
 		.created_at = (int64_t)(a->time_ms / 1000),
 	};
-	struct topic_extra extra;
-	struct topic_state state;
-	int rc = topic_state_clear_rows(a, c->topic);
-	if (rc == 0)
-		rc = topic_state_insert(a, &topic);
-	if (rc == 0)
-		rc = topic_extra_begin(a, c->topic, c->id, &state, &extra);
-	extra.replicas = c->replicas;
-	if (rc == 0)
-		rc = topic_extra_end(a, &state, &extra);
+	const int rc = insert_topic(a, &topic, &(struct topic_extra){ .replicas = c->replicas });
 	return rc ? rc : guesses_note(a, c->topic, c->id, c->replicas, true);
+}
+
+static int restore_topic(struct apply *a, const struct cmd_recovery_topic *c, const struct retained_topic *retained)
+{
+	const struct topic topic = {
+		.name = c->topic,
+		.id = c->id,
+		.partitions = c->partitions,
+		.retention_ms = retained->retention_ms,
+		.visibility_timeout_ms = retained->visibility_timeout_ms,
+		.max_in_flight_per_partition = retained->max_in_flight_per_partition,
+		.max_acked_ahead_per_partition = retained->max_acked_ahead_per_partition,
+		.created_at = retained->created_at,
+	};
+	const struct cmd_min_in_sync_wanted wanted = {
+		.topic = c->topic,
+		.expect_id = c->id,
+		.min_in_sync = retained->options.min_in_sync_wanted,
+	};
+	struct topic_extra options = retained->options;
+	options.min_in_sync_wanted = 0; /* Its own command also indexes it. */
+	int rc = insert_topic(a, &topic, &options);
+	if (rc == 0 && wanted.min_in_sync > 1 && wanted.min_in_sync <= options.replicas)
+		rc = fsm_min_in_sync_wanted(a, &wanted);
+	return rc ? rc : guesses_note(a, c->topic, c->id, 0, true);
+}
+
+/* Holds the partitions from `first` on. `retained` is NULL if the servers know nothing about them. */
+static int hold_adopted(struct apply *a, const struct cmd_recovery_topic *c, uint32_t first,
+                        const struct retained_topic *retained)
+{
+	uint8_t key[STORE_KEY_MAX];
+	int rc = 0;
+	for (uint32_t p = first; rc == 0 && p < c->partitions; p++) {
+		if (retained && p < retained->partitions.count) {
+			const struct held_partition *known = retained->partitions.items;
+			rc = fsm_put_record(a, STORE_X_HELD, key_place(key, c->topic, p), &held_partition_type,
+			                    &known[p], 0);
+		} else {
+			rc = remember(a, &(struct place){ .topic = c->topic, .partition = p },
+			              (struct held_partition){ 0 });
+		}
+	}
+	return rc;
 }
 
 /* A partition in service may have been written to since its members reported. */
@@ -289,6 +337,7 @@ static int adopt_topic(struct apply *a, const void *command)
 {
 	const struct cmd_recovery_topic *c = command;
 	const struct inventory_item last = { c->topic, c->id, .partition = c->partitions - 1 };
+	struct retained_topic record;
 	struct topic old = { 0 };
 	struct fsm_recovery hold;
 	if (fsm_inventory_item_fault(&last) || c->replicas < 1 || c->replicas > FSM_REPLICAS_MAX)
@@ -307,17 +356,21 @@ static int adopt_topic(struct apply *a, const void *command)
 	rc = check_reports_are_current(a, c);
 	if (rc || is_judging(a))
 		return rc;
+	rc = str_eq(old.id, c->id) ? ERR_NOTFOUND : retained_get(a->txn, c->topic, c->id, a->arena, &record);
+	if (rc && rc != ERR_NOTFOUND)
+		return rc;
+	const struct retained_topic *retained = rc == 0 ? &record : NULL;
 	rc = tokens_on_adoption(a, &hold);
 	if (rc == 0)
 		rc = tombstone_remove(a, c->topic, c->id);
 	/* Logs of a replaced or deleted id may now be at risk, which a finish that is already planned has not seen. */
 	if (rc == 0 && format_of(a) >= FSM_FORMAT_5)
 		rc = recovery_note_evidence(a);
-	if (rc == 0)
-		rc = c->exists ? change_topic(a, c, &old) : create_topic(a, c);
-	for (uint32_t p = str_eq(old.id, c->id) ? (uint32_t)old.partitions : 0; rc == 0 && p < c->partitions; p++)
-		rc = remember(a, &(struct place){ .topic = c->topic, .partition = p }, (struct held_partition){ 0 });
-	return rc;
+	if (rc == 0 && c->exists)
+		rc = change_topic(a, c, &old);
+	else if (rc == 0)
+		rc = retained ? restore_topic(a, c, retained) : create_topic(a, c);
+	return rc ? rc : hold_adopted(a, c, str_eq(old.id, c->id) ? (uint32_t)old.partitions : 0, retained);
 }
 
 int fsm_recovery_topic(struct apply *a, const void *command)
@@ -408,6 +461,9 @@ static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, s
 	if (rc)
 		return rc;
 	now->set.epoch = next_epoch(a, &hold, before.set.epoch, reported_epoch, extra.replicas > 1);
+	/* The deleted topic's last epoch may be in no log, if it had no writes. */
+	if (held->replicas.count > 0 && now->set.epoch <= held->epoch && held->epoch > 0)
+		now->set.epoch = held->epoch + 1;
 	if (extra.replicas == 1)
 		now->set.count = 0;
 	rc = recovery_review_resumed(a, now, held, c->reported);

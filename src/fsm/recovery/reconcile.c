@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/fault.h"
+#include "fsm/recovery/retained.h"
 #include "fsm/recovery/survey.h"
 #include "fsm/workers/workers.h"
 
@@ -37,7 +38,8 @@ struct incarnation {
 	struct cmd_recovery_topic adopt; /* by this command, */
 	bool adopt_visited;              /* which goes with the first of them */
 
-	const struct inventory_row *newest; /* of `rows`; NULL if the metadata has a topic of this name */
+	const struct inventory_row *newest;    /* of `rows`; NULL if the metadata has a topic of this name */
+	const struct retained_topic *retained; /* NULL unless a deleted topic with a record is adopted */
 };
 
 const char *difference_name(enum difference_kind kind)
@@ -102,6 +104,8 @@ static int visit_partition(struct walk *w, struct incarnation *t, uint32_t parti
 		.facts = { .replicas = t->adopt.replicas },
 	};
 	struct difference *d = &s.difference;
+	if (t->retained && partition < t->retained->partitions.count)
+		s.facts.held = ((const struct held_partition *)t->retained->partitions.items)[partition];
 	const int rc = survey_load(&s, known ? t->stored : NULL, rows.items, rows.count);
 	if (rc)
 		return rc;
@@ -153,7 +157,7 @@ static int visit_guesses(struct walk *w, const struct incarnation *t)
 		.replicas = t->adopt.replicas,
 		.min_in_sync = 1,
 		.is_created = true,
-		.guessed_replicas = t->adopt.replicas,
+		.guessed_replicas = t->retained ? 0 : t->adopt.replicas,
 	};
 	struct fsm_topic stored;
 	if (!w->o->visit_topic || !(t->stored || t->adopts))
@@ -170,6 +174,22 @@ static int visit_guesses(struct walk *w, const struct incarnation *t)
 	return 0;
 }
 
+static int load_retained(struct walk *w, struct incarnation *t)
+{
+	if (t->stored || !t->adopts)
+		return 0;
+	struct retained_topic *record = arena_alloc(&w->arena, sizeof(*record));
+	const int rc = retained_get(w->txn, t->name, t->id, &w->arena, record);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	t->retained = record;
+	if (!t->adopt.exists)
+		t->adopt.replicas = (uint32_t)record->options.replicas;
+	if (record->partitions.count > t->adopt.partitions)
+		t->adopt.partitions = (uint32_t)record->partitions.count;
+	return 0;
+}
+
 static int visit_incarnation(struct walk *w, struct incarnation *t)
 {
 	struct rows rest = t->rows;
@@ -180,8 +200,10 @@ static int visit_incarnation(struct walk *w, struct incarnation *t)
 	}
 	if (rest.count && rest.items[rest.count - 1].partition >= t->adopt.partitions)
 		t->adopt.partitions = rest.items[rest.count - 1].partition + 1;
+	int rc = load_retained(w, t);
 	w->partitions += t->adopt.partitions;
-	int rc = visit_guesses(w, t);
+	if (rc == 0)
+		rc = visit_guesses(w, t);
 	for (uint32_t p = 0; rc == 0 && p < t->adopt.partitions; p++) {
 		const struct rows rows =
 		    rest.count && rest.items->partition == p ? take_group(&rest, true) : (struct rows){ 0 };

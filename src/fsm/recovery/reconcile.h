@@ -58,6 +58,7 @@ struct difference {
 	struct str newest_member; /* If `adopt` creates the topic: the member with its newest log, in any partition. */
 	bool is_held_again;
 	bool starts_empty; /* See struct resume_plan. */
+	bool is_outdated;  /* No replica that was in sync when the topic was deleted has reported a log. */
 	bool is_missing;   /* `logs` has one log, which is at risk and which its member no longer reports. */
 	bool can_choose;   /* An operator can have the partition resume from a log at risk, by naming its member. */
 	struct str absent_member; /* A rehold would be possible, but this broker is not running. */

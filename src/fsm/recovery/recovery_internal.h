@@ -16,6 +16,7 @@
  *                 "unclean" \0 topic \0                 the setting was turned off during a legacy hold
  *                 "guessed" \0 topic \0 id              see guesses.c
  *                 "provisional" \0 topic \0 u16be     see provisional.c
+ *                 "retained" \0 crc \0 id               see retained.c; outlives the hold
  *                 "evidence" \0                         u64 registrations and inventories so far
  *   x_held        topic \0 u16be                        struct held_partition, as JSON
  *   x_inventory   topic \0 id \0 u16be member           u64 epoch, u64 leo, u64 leader epoch, u8 flags,
@@ -102,8 +103,19 @@ MUST_CHECK int tokens_on_evidence(struct apply *a, const struct fsm_recovery *ho
 /* The partitions that resume from now on get higher epochs. */
 uint64_t tokens_floor(const struct apply *a, const struct fsm_recovery *hold);
 
+/* ---- retained.c ---- */
+
+/* Call it before the topic's rows are erased. */
+MUST_CHECK int retained_add(struct apply *a, const struct topic *topic);
+/* Drops the records that are a day old. Every entry of format 7 does that, so it needs no timer. */
+MUST_CHECK int retained_expire(struct apply *a);
+
 /* ---- tombstones.c ---- */
 
+/* kind \0 the CRC of the name \0 id */
+struct str tombstone_key(uint8_t key[STORE_KEY_MAX], struct str kind, struct str topic, struct str id);
+MUST_CHECK int recovery_put_number(struct apply *a, struct str key, uint64_t number);
+MUST_CHECK int recovery_get_number(struct store_txn *txn, struct str key, uint64_t *out); /* 0 without a row */
 MUST_CHECK int tombstone_add(struct apply *a, const struct topic *topic);
 MUST_CHECK int tombstone_remove(struct apply *a, struct str topic, struct str id);
 /* The version at which the topic was deleted, or 0. */

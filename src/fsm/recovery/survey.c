@@ -54,6 +54,18 @@ static int load_assignment(struct partition_survey *s, const struct fsm_topic *t
 	return rc;
 }
 
+/* A deleted topic has no assignment, and no member serves it. Its former replicas stand in for the assignment, except
+ * those that have not reported: they may be gone. */
+static void add_retained_members(struct partition_survey *s)
+{
+	const struct str_list *replicas = &s->facts.held.replicas;
+	for (size_t i = 0; i < replicas->count && s->facts.member_count < FSM_REPLICAS_MAX; i++) {
+		const struct str id = replicas->items[i];
+		if (fsm_member_has_reported(s->txn, id) && !resume_find_member(&s->facts, id))
+			s->facts.members[s->facts.member_count++] = (struct resume_member){ id, .has_reported = true };
+	}
+}
+
 int survey_load(struct partition_survey *s, const struct fsm_topic *topic, const struct inventory_row *rows,
                 size_t count)
 {
@@ -62,6 +74,7 @@ int survey_load(struct partition_survey *s, const struct fsm_topic *topic, const
 	const int rc = topic ? load_assignment(s, topic) : 0;
 	if (rc)
 		return rc;
+	add_retained_members(s);
 	s->facts.forked = s->hold->forked;
 	s->facts.leader = s->options->leader;
 	s->facts.leader_has_reported = s->facts.leader.len && fsm_member_has_reported(s->txn, s->facts.leader) &&
@@ -88,6 +101,17 @@ int survey_load(struct partition_survey *s, const struct fsm_topic *topic, const
 
 /* ---- A held partition ---- */
 
+/* A log of a later epoch shows that the topic has been served since, which the record knows nothing about. */
+static bool has_only_outdated_logs(const struct partition_survey *s)
+{
+	const struct held_partition *held = &s->facts.held;
+	const struct reported_log *logs = s->difference.logs;
+	for (size_t i = 0; i < s->current_logs; i++)
+		if (recovery_list_has(&held->in_sync, logs[i].member) || logs[i].log.end.epoch > held->epoch)
+			return false;
+	return held->replicas.count > 0 && s->current_logs > 0;
+}
+
 void survey_plan_resume(struct partition_survey *s)
 {
 	struct difference *d = &s->difference;
@@ -111,6 +135,7 @@ void survey_plan_resume(struct partition_survey *s)
 	d->raise = plan->gained_replicas ? &s->raise : NULL;
 	d->resume = &s->resume;
 	d->starts_empty = plan->starts_empty;
+	d->is_outdated = has_only_outdated_logs(s);
 	d->is_held_again = s->basis.reheld > 0;
 	d->restored_leader = s->facts.held.leader;
 }
@@ -144,6 +169,8 @@ enum difference_kind survey_classify_held(const struct partition_survey *s)
 	/* An operator has already asked for this partition to resume, so it needs no second command. */
 	if (s->basis.reheld && !plan->gained_replicas)
 		return awaits_reports(s) ? DIFFERENCE_ADOPTING : DIFFERENCE_AGREES;
+	if (s->difference.is_outdated)
+		return DIFFERENCE_UNREPORTED;
 	if (!plan->source)
 		return plan->replica_count ? DIFFERENCE_UNREPORTED : DIFFERENCE_AGREES;
 	for (size_t i = 0; i < plan->replica_count; i++)

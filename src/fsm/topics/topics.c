@@ -166,6 +166,8 @@ static int erase(struct apply *a, const struct topic *t)
 	if (rc == 0)
 		rc = shards_on_topic_deleted(a, t->name);
 	if (rc == 0)
+		rc = retained_add(a, t);
+	if (rc == 0)
 		rc = recovery_on_topic_deleted(a, t);
 	if (rc == 0)
 		rc = history_forget_topic(a, t->name);

@@ -2,6 +2,8 @@
 #include "service/recovery/survey.h"
 
 #include "fsm/members/tags.h"
+#include "fsm/recovery/retained.h"
+#include "model/topic_options.h"
 
 #define LISTED_MAX 1000 /* per list in a report; the counts cover everything */
 
@@ -51,6 +53,8 @@ static void put_difference(struct json_writer *w, const struct difference *d, bo
 		json_field_str(w, "leader", d->rehold->member);
 	if (would_start_empty)
 		json_field_bool(w, "would_start_empty", true);
+	if (d->is_outdated)
+		json_field_bool(w, "outdated", true);
 	if (d->is_missing)
 		json_field_bool(w, "missing", true);
 	if (d->can_choose)
@@ -162,11 +166,14 @@ static bool visit(void *arg, const struct difference *found)
 
 	if (would_start_empty && d->kind == DIFFERENCE_AGREES)
 		shown.kind = DIFFERENCE_UNREPORTED;
-	plan_commands(s, d, would_start_empty && s->rq->op == SVC_RECOVERY_RELEASE && !s->accepts_loss);
+	const bool awaits_records = would_start_empty && s->rq->op == SVC_RECOVERY_RELEASE && !s->accepts_loss;
+
+	plan_commands(s, d, awaits_records || (d->is_outdated && !s->releases_outdated));
 	if (s->more && s->partial)
 		return false;
 	s->counts[d->kind]++;
 	s->would_start_empty += would_start_empty;
+	s->outdated += d->is_outdated && !s->releases_outdated;
 	s->adoptable += d->rehold != NULL;
 	if (d->kind != DIFFERENCE_AGREES && d->kind != DIFFERENCE_STALE && list_add(&s->differences, &w))
 		put_difference(&w, d, would_start_empty);
@@ -211,24 +218,28 @@ static void list_settings(void *arg, const struct topic_guesses *g)
 	const bool has_only_pool_label =
 	    g->labels.count == 1 && str_is(g->labels.items[0].key, s->fleet.values[FSM_FLEET_POOL_TAG]);
 
-	if (g->is_created && s->waiting.count > 0)
+	if (guesses_cover_numbers(g) && s->waiting.count > 0)
 		list_setting(s, g, "partitions", g->partitions, 0);
 	if (reported || g->guessed_replicas == g->replicas)
 		list_setting(s, g, "replicas", g->replicas, reported);
 	if (g->min_in_sync == 1 && (reported || (g->guessed_replicas && g->replicas > 1)))
 		list_setting(s, g, "min_in_sync", 1, 0);
-	if (g->is_created && g->retention_ms == 0)
+	if (guesses_cover_numbers(g) && g->retention_ms == 0)
 		list_setting(s, g, "retention_ms", 0, 0);
 	if (g->is_created && (g->labels.count == 0 || has_only_pool_label))
 		list_setting(s, g, "labels", g->labels.count, 0);
 }
 
-static int list_waiting(struct svc *svc, struct store_txn *txn, struct survey *s)
+static int list_waiting(struct svc *svc, struct store_txn *txn, const struct recovery_body *b, struct survey *s)
 {
 	const struct fsm_members *members;
+	struct str_list own;
 	struct err e;
-	int rc = fsm_reader_members(&svc->reader, &members, &e);
+	int rc = retained_list_members(txn, &s->hold, b->topic, b->topic_id, &s->arena, &own);
+	const bool has_record = rc == 0;
 
+	if (rc == 0 || rc == ERR_NOTFOUND)
+		rc = fsm_reader_members(&svc->reader, &members, &e);
 	for (size_t i = 0; rc == 0 && i < members->count; i++) {
 		const struct fsm_member *m = &members->rows[i];
 		const bool unreported = fsm_recovery_waits_for(txn, m);
@@ -238,11 +249,79 @@ static int list_waiting(struct svc *svc, struct store_txn *txn, struct survey *s
 			continue;
 		if (list_add(&s->waiting, &w))
 			json_put_str(&w, m->id);
-		s->unreported += unreported;
+		if (!has_record || recovery_list_has(&own, m->id)) {
+			s->awaited++;
+			s->unreported += unreported;
+		}
 		if (!fsm_recovery_can_end_without(txn, &s->hold, m->id) && list_add(&s->needed, &w))
 			json_put_str(&w, m->id);
 	}
 	return rc;
+}
+
+static void put_retained_settings(struct json_writer *w, const struct retained_topic *record)
+{
+	json_key(w, "settings");
+	json_begin_object(w);
+	json_field_u64(w, "partitions", record->partitions.count);
+	json_field_i64(w, "retention_ms", record->retention_ms);
+	json_field_i64(w, "visibility_timeout_ms", record->visibility_timeout_ms);
+	json_field_i64(w, "max_in_flight_per_partition", record->max_in_flight_per_partition);
+	json_field_i64(w, "max_acked_ahead_per_partition", record->max_acked_ahead_per_partition);
+	for (enum topic_option option = 0; option < TOPIC_OPTION_COUNT; option++) {
+		const int64_t value = topic_option_get(&record->options, option);
+
+		if (topic_options[option].is_bool)
+			json_field_bool(w, topic_options[option].name, value != 0);
+		else
+			json_field_i64(w, topic_options[option].name, value);
+	}
+	json_end_object(w);
+}
+
+/* `record` is NULL if the topic is already back. */
+static void put_retained(struct survey *s, struct str id, const struct str_list *members,
+                         const struct retained_topic *record)
+{
+	struct json_writer w;
+
+	if (!list_add(&s->retained, &w))
+		return;
+	json_begin_object(&w);
+	json_field_str(&w, "topic_id", id);
+	json_key(&w, "members");
+	json_begin_array(&w);
+	for (size_t i = 0; i < members->count; i++)
+		json_put_str(&w, members->items[i]);
+	json_end_array(&w);
+	if (record)
+		put_retained_settings(&w, record);
+	json_end_object(&w);
+}
+
+static int list_retained(struct store_txn *txn, struct str topic, struct survey *s)
+{
+	struct str id = STR_LIT("");
+	int rc = 0;
+
+	s->names_topic = true;
+	s->was_deleted = fsm_name_was_deleted(txn, topic);
+	while (s->retained.count < LISTED_MAX && (rc = retained_next_id(txn, topic, &id)) == 0) {
+		struct arena arena = { 0 };
+		struct retained_topic record;
+		struct str_list members;
+
+		rc = retained_list_members(txn, &s->hold, topic, id, &arena, &members);
+		if (rc == 0) {
+			const bool is_deleted = retained_get(txn, topic, id, &arena, &record) == 0;
+
+			put_retained(s, id, &members, is_deleted ? &record : NULL);
+		}
+		arena_fini(&arena);
+		if (rc != 0 && rc != ERR_NOTFOUND)
+			return rc;
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
 static int list_witnesses(struct store_txn *txn, struct survey *s)
@@ -268,6 +347,7 @@ void svc_survey_fini(struct survey *s)
 {
 	buf_fini(&s->witnesses.items);
 	buf_fini(&s->settings.items);
+	buf_fini(&s->retained.items);
 	buf_fini(&s->waiting.items);
 	buf_fini(&s->needed.items);
 	buf_fini(&s->differences.items);
@@ -295,10 +375,15 @@ int svc_survey_run(struct svc *svc, struct store_txn *txn, const struct svc_requ
 	};
 
 	*s = (struct survey){ .rq = rq, .txn = txn, .accepts_loss = b->accept_data_loss };
+	/* A release with an id stands for an undelete, so it does not yet show that the operator has seen the loss. */
+	s->releases_outdated =
+	    b->accept_data_loss || (rq->op == SVC_RECOVERY_RELEASE && b->topic.p && (!b->topic_id.p || b->leader.p));
 	int rc = fsm_get_recovery(txn, &s->hold);
 
 	if (rc == 0)
 		rc = list_witnesses(txn, s);
+	if (rc == 0 && rq->op == SVC_RECOVERY_GET && b->topic.p)
+		rc = list_retained(txn, b->topic, s);
 	if (rc != 0 || !s->hold.index)
 		return rc;
 	/* A finish must see every risk, unless the loss is accepted and more requests will follow. */
@@ -309,7 +394,7 @@ int svc_survey_run(struct svc *svc, struct store_txn *txn, const struct svc_requ
 	options.skip_settled = s->partial && !finds_late_logs;
 	rc = svc_get_fleet(txn, &s->arena, &s->fleet);
 	if (rc == 0)
-		rc = list_waiting(svc, txn, s);
+		rc = list_waiting(svc, txn, b, s);
 	return rc ? rc : fsm_reconcile(txn, &options);
 }
 
@@ -349,6 +434,12 @@ void svc_survey_put_fields(struct json_writer *w, const struct survey *s)
 	json_field_u64(w, "setting_count", s->settings.count);
 	json_field_u64(w, "at_risk", s->at_risk);
 	json_field_u64(w, "would_start_empty", s->would_start_empty);
+	if (s->outdated)
+		json_field_u64(w, "outdated", s->outdated);
+	if (s->names_topic) {
+		json_field_bool(w, "was_deleted", s->was_deleted);
+		put_list(w, "retained", &s->retained);
+	}
 	json_field_u64(w, "resumed", s->resumed);
 	json_field_u64(w, "adoptable", s->adoptable);
 	json_field_u64(w, "held_again", s->held_again);

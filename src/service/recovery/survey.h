@@ -28,14 +28,18 @@ struct survey {
 	struct fsm_fleet fleet;
 	struct arena arena;
 	struct json_list waiting, differences, deletable, witnesses, settings;
-	struct json_list needed; /* those of `waiting` whose records a finish could lose */
+	struct json_list retained; /* the ids of the requested topic that have a record */
+	struct json_list needed;   /* those of `waiting` whose records a finish could lose */
 	uint64_t counts[DIFFERENCE_COUNT];
 	uint64_t at_risk;    /* logs that may hold records which the partition's leader lacks */
-	uint64_t unreported; /* those of `waiting` that have sent no inventory at all in their session */
+	uint64_t awaited;    /* those of `waiting` that may store the requested id: all, unless it has a record */
+	uint64_t unreported; /* those of `awaited` that have sent no inventory at all in their session */
 	uint64_t resumed, held_again;
 	uint64_t adoptable;         /* diverged partitions that an adoption would hold again */
 	uint64_t would_start_empty; /* partitions that a release leaves held, unless it accepts the loss */
-	bool accepts_loss;
+	uint64_t outdated;          /* partitions of a deleted topic that have only outdated logs */
+	bool names_topic, was_deleted;
+	bool accepts_loss, releases_outdated;
 	bool more;
 	bool partial; /* only the topics that this request changes are surveyed */
 	struct entry_builder commands;

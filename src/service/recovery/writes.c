@@ -82,7 +82,7 @@ static bool refuse_unsafe(const struct recovery_write *w, raft_index index, stru
 	const struct survey *s = &w->survey;
 	/* Any earlier report of a deleted topic may lack its last records. */
 	const bool undoes_delete = w->body.topic_id.p && fsm_topic_was_deleted(s->txn, w->body.topic, w->body.topic_id);
-	const uint64_t awaited = undoes_delete ? s->waiting.count : s->unreported;
+	const uint64_t awaited = undoes_delete ? s->awaited : s->unreported;
 	const bool only_holds_again = !s->resumed && (s->held_again || w->body.leader.p); /* That endangers no log. */
 	const bool guarded = s->rq->op == SVC_RECOVERY_FINISH && !w->body.accept_data_loss;
 
@@ -107,6 +107,12 @@ static bool refuse_unsafe(const struct recovery_write *w, raft_index index, stru
 		               "%" PRIu64 " log(s) hold records that were not adopted, and %" PRIu64
 		               " member(s) have not reported; adopt their data, or set accept_data_loss",
 		               s->at_risk, s->needed.count);
+	else if (guarded && s->outdated)
+		svc_fail_write(a, 409, "data_loss", "none", index,
+		               "%" PRIu64
+		               " partition(s) of a deleted topic have only outdated logs; release them, or set "
+		               "accept_data_loss",
+		               s->outdated);
 	else
 		return false;
 	return true;

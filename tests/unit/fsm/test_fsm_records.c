@@ -1,5 +1,6 @@
 /* No acknowledged record is lost around restarts, operator commands and recovery. */
 #include "fsm/members/steps.h"
+#include "fsm/recovery/retained.h"
 #include "tests/support/recovery_rig.h"
 
 #define FEATURES (BROKER_LEASE | BROKER_MIN_IN_SYNC | BROKER_FENCING | BROKER_LOG_ENDS | BROKER_PROTOCOL_3)
@@ -714,6 +715,10 @@ static void test_only_the_newest_deletions_are_remembered(void **state)
 	}
 	assert_false(fsm_topic_was_deleted(rig_read(r), S("t0"), S(ID)));
 	assert_true(fsm_topic_was_deleted(rig_read(r), S("t1"), S(ID)));
+	/* The records of the topics expire, a bounded number in each entry. The tombstones stay. */
+	r->time_ms += RETAINED_MS;
+	for (int i = 0; i < 100; i++)
+		assert_int_equal(rig_do(r, CMD_CLOCK_STEP, &(struct cmd_clock_step){ 0 }), 0);
 	assert_int_equal(rows(r, STORE_X_RECOVERY), 2 * RECOVERY_TOMBSTONES + 1);
 }
 

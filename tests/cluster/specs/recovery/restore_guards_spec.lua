@@ -312,14 +312,21 @@ describe("guessed settings", function()
 end)
 
 describe("veena topics undelete", function()
-	-- Runs the command while b1 reports these logs whenever it is asked to.
-	local function undelete(site, arguments, logs)
+	local function report_if_asked(site, id, logs)
+		local path, session = "/v1/cluster/members/" .. id, site.fleet.brokers[id].headers
+		local heartbeat = site.node:post(path .. "/heartbeat", {}, 200, session).json
+		if heartbeat.recovery and heartbeat.recovery.inventory_wanted then
+			site.node:post(path .. "/inventory", { partitions = logs[1] and logs, complete = true }, 200, session)
+		end
+	end
+
+	-- Runs the command while b1 reports these logs whenever it is asked to. `others` has the logs of further brokers.
+	local function undelete(site, arguments, logs, others)
 		local wait, out = site.sh:start("veena topics undelete " .. arguments .. "; echo exit=$?")
-		local path, session = "/v1/cluster/members/b1/", site.fleet.brokers.b1.headers
 		eventually("the command ends", function()
-			local heartbeat = site.node:post(path .. "heartbeat", {}, 200, session).json
-			if heartbeat.recovery and heartbeat.recovery.inventory_wanted then
-				site.node:post(path .. "inventory", { partitions = logs, complete = true }, 200, session)
+			report_if_asked(site, "b1", logs)
+			for id, own in pairs(others or {}) do
+				report_if_asked(site, id, own)
 			end
 			local file <close> = io.open(out)
 			return file and file:read("a"):find("exit=")
@@ -344,7 +351,51 @@ describe("veena topics undelete", function()
 		assert.equal(9 * 86400000, site.node:get("/v1/topics/t", 200).json.retention_ms)
 		assert.not_matches("paused", site.sh:ok("veena control show"))
 		site.node:get("/v1/confirm/topics/u?id=" .. u.topic_id, 503)
-		assert.matches("alter u %-%-retention%-ms.*exit=0", undelete(site, "u", logs))
+		assert.matches("alter u %-%-labels.*exit=0", undelete(site, "u", logs))
+	end)
+
+	harness.case("restores what the servers knew, and waits only for the topic's brokers", ALONE, function(c)
+		local site = begin(c, "b1", "b2")
+		site.sh:ok("veena topics create t --partitions 3 --replicas 2 --min-in-sync 2 --retention-ms 9d --labels a=secret")
+		local before = site.node:get("/v1/topics/t", 200).json
+		local t = site:row("t")
+		site.node:post("/v1/control/rebalance/pause", { reason = "b3 must get no replica" }, 200)
+		site:register("b3")
+		site.sh:ok("veena --yes topics delete t && veena backup backup && ! grep -q secret backup")
+		site.sh:exits(1, "veena topics undelete typo --wait-s 0", "the hold is lifted")
+		assert.is_false(site.node:get("/v1/recovery", 200).json.active)
+		site.sh:exits(1, "veena topics undelete t --wait-s 0", "b1, b2 did not report; the hold keeps the data")
+		local out = undelete(site, "t", { log(t, 0, 5, 1) }, { b2 = {} })
+		assert.matches("no broker has a log of t/1, t/2;.*exit=0", out)
+		assert.not_matches("%-%-replicas", out)
+		local after = site.node:get("/v1/topics/t", 200).json
+		for _, field in ipairs { "id", "partitions", "replicas", "min_in_sync", "retention_ms", "created_at" } do
+			assert.equal(before[field], after[field], field)
+		end
+		assert.equal("b1", site:row("t").owner_id)
+		assert.equal(2, #site:row("t").replicas)
+		assert.matches("nothing was brought back.*exit=0", undelete(site, "t", { log(t, 0, 5, 1) }, { b2 = {} }))
+
+		site.sh:write("short", '{"kind":"topic","name":"t","retention_ms":7200000,"labels":{"a":"b"}}')
+		site.sh:ok("veena --yes topics delete t")
+		assert.matches("t is back.*exit=0", undelete(site, "t --from short", { log(t, 0, 5, 1) }, { b2 = {} }))
+		after = site.node:get("/v1/topics/t", 200).json
+		assert.same({ 3, 2, 7200000, { a = "b" } }, { after.partitions, after.min_in_sync, after.retention_ms, after.labels })
+	end)
+
+	harness.case("holds a partition with only outdated logs until it is released", ALONE, function(c)
+		local site = begin(c, "b2")
+		local t = site:create("t", 1, 1)
+		site:register("b1")
+		site.sh:ok("veena --yes topics delete t")
+		local out = undelete(site, "t", { log(t, 0, 5) }, { b2 = {} })
+		assert.matches("t/0 stays held.*exit=0", out)
+		site.sh:ok("veena recovery adopt", "only logs that were out of sync")
+		site.sh:exits(1, "veena --yes recovery finish", "t/0 has only logs that were out of sync")
+		assert.equal("", site:row("t").owner_id)
+		site.sh:ok(out:match("`(veena recovery release [^`]*)`") .. " --yes")
+		assert.equal("b1", site:row("t").owner_id)
+		site.sh:ok("veena --yes recovery finish")
 	end)
 
 	harness.case("changes nothing in a dry run, and names the partitions that are gone", ALONE, function(c)
@@ -385,7 +436,10 @@ describe("veena topics undelete", function()
 			assert.equal(90 * 86400000, site.node:get("/v1/topics/live", 200).json.retention_ms)
 		end)
 
-	harness.case("does not list a setting as guessed that the file confirms", ALONE, function(c)
+	-- Before format 7, a deletion leaves no record, as one that is older than a day.
+	local WITHOUT_RECORDS = { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "162" } }
+
+	harness.case("does not list a setting as guessed that the file confirms", WITHOUT_RECORDS, function(c)
 		local site = begin(c, "b1")
 		local logs = { log(site:create("t", 1, 1), 0, 5), log(site:create("u", 1, 1), 0, 5) }
 		site.sh:ok("veena dump >dump && veena --yes topics delete t && veena --yes topics delete u")

@@ -97,7 +97,8 @@ local function do_nothing() end
 local function without_effects(session, fn, ...)
   local exchange = client.exchange
   local _ <close> = terminal.override(client, "exchange", function(c, method, path, body)
-    assert(method == "GET" or path:find("^/v1/policies/[^/]+/try$"), "completion changes nothing")
+    local is_trial = path:find("^/v1/policies/[^/]+/try$") or path:match("^[^?]*") == "/v1/view"
+    assert(method == "GET" or is_trial, "completion changes nothing")
     return exchange(c, method, path, body)
   end)
   local _ <close> = terminal.override(session.global, "timeout", TIMEOUT_MS)

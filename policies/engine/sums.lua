@@ -23,6 +23,7 @@ local sums = {}
 ---@class engine.Summary
 ---@field mean number
 ---@field tolerance number
+---@field worker_noise number the part of the tolerance that is estimated from the workers' reports
 ---@field site_means table<any, number> empty unless the sites are too far apart to be evened out
 
 sums.QUICK = 30000 -- replicas that can be read while a client or an election waits
@@ -154,10 +155,11 @@ end
 
 ---A move stops a shard's work, and the numbers of idle or bursty shards vary by far more than a relative tolerance.
 ---So workers must differ by more than their own reports usually do from one to the next.
----@type fun(plan: engine.Plan, metric: string, members: engine.Member[]): number
+---Returns the least tolerance, and that usual difference.
+---@type fun(plan: engine.Plan, metric: string, members: engine.Member[]): number, number
 local function least_tolerance(plan, metric, members)
   if not fleet.is_of_workers(plan) then
-    return 0
+    return 0, 0
   end
   local total = 0.0
   local count = 0
@@ -168,7 +170,8 @@ local function least_tolerance(plan, metric, members)
       count = count + 1
     end
   end
-  return math.max(total / math.max(1, count), SHARD_METRICS[metric] or 0)
+  local noise = total / math.max(1, count)
+  return math.max(noise, SHARD_METRICS[metric] or 0), noise
 end
 
 ---Returns the mean of each site, and the difference between the highest and the lowest.
@@ -213,12 +216,13 @@ function sums.summarize(plan, sum, pool)
     mean = fleet.mean(pool, sum.field)
     noise = 0
   end
-  local tolerance = math.max(mean * plan.options.tolerance, noise, least_tolerance(plan, sum.metric, pool))
+  local least, worker_noise = least_tolerance(plan, sum.metric, pool)
+  local tolerance = math.max(mean * plan.options.tolerance, noise, least)
   local site_means, site_gap = average_sites(sum, pool)
   if site_gap <= tolerance / 2 then
     site_means = {}
   end
-  sum.summaries[pool] = { mean = mean, tolerance = tolerance, site_means = site_means }
+  sum.summaries[pool] = { mean = mean, tolerance = tolerance, worker_noise = worker_noise, site_means = site_means }
   return sum.summaries[pool]
 end
 

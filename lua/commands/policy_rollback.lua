@@ -285,7 +285,7 @@ local function run_undo(c, call)
   local number = read_number("undo", call.args[1])
   local steps = plan_undo(c, number)
   local body = { policies = {}, expected_version = 0,
-    note = call.options.note or ("undo of version %d"):format(number) }
+    note = call.options.note or ("undo of version %d"):format(number) } -- policy/deploys.lua reads this note.
   local change, restored, current = { restored = {} }, {}, {}
   for i, step in ipairs(steps) do
     body.policies[i] = { kind = step.kind, version = step.version }

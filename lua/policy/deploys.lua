@@ -11,22 +11,36 @@ local deploys = {}
 ---@field source integer the version that pushed the policy's text
 ---@field deploy? integer the version of a deploy that left that text unchanged
 
--- Returns the versions of the deploys that included the policy without a change, as a set.
----@return table<integer, boolean>
-local function list_unchanged(c, kind)
-  local numbers = {}
+-- Returns the versions of the deploys that included the policy without a change, as a set, and for the version of each
+-- undo the version that it has undone. Only its note tells an undo from the first rollback of a deploy.
+---@return table<integer, boolean> is_deploy
+---@return table<integer, integer> undone
+local function read_other_kinds(c, kind)
+  local is_deploy = {}
+  local undone = {}
   for _, listed in ipairs(c:call("GET", "/v1/policies").policies) do
     if listed.kind ~= kind and listed.version > 0 then
       for _, version in ipairs(stored.history(c, listed.kind)) do
+        undone[version.version] = tonumber(version.note:match("^undo of version (%d+)$"))
         for _, unchanged in ipairs(version.unchanged_kinds or {}) do
           if unchanged == kind then
-            numbers[version.version] = true
+            is_deploy[version.version] = true
           end
         end
       end
     end
   end
-  return numbers
+  return is_deploy, undone
+end
+
+---@param steps veena.DeployStep[] changed in place
+---@param deploy integer
+local function apply_undo(steps, deploy)
+  for i = #steps, 1, -1 do
+    if steps[i].deploy == deploy then
+      table.remove(steps, i)
+    end
+  end
 end
 
 ---@param versions veena.PolicyVersion[]
@@ -63,9 +77,15 @@ end
 ---@param versions veena.PolicyVersion[] the policy's history
 ---@return integer?
 function deploys.find_unchanged(c, kind, versions)
+  local is_deploy, undone = read_other_kinds(c, kind)
   local numbers = {}
-  for number in pairs(list_unchanged(c, kind)) do
+  for number in pairs(is_deploy) do
     table.insert(numbers, number)
+  end
+  for number in pairs(undone) do
+    if not (is_deploy[number] or stored.find(versions, number)) then
+      table.insert(numbers, number)
+    end
   end
   for _, version in ipairs(versions) do
     table.insert(numbers, version.version)
@@ -78,6 +98,8 @@ function deploys.find_unchanged(c, kind, versions)
       apply_rollback(steps, find_source(versions, number))
     elseif version then
       table.insert(steps, { source = number })
+    elseif not is_deploy[number] then
+      apply_undo(steps, undone[number])
     elseif steps[1] then
       table.insert(steps, { source = steps[#steps].source, deploy = number })
     end

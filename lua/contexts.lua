@@ -149,6 +149,19 @@ local function inherit(global, layers, ...)
   end
 end
 
+-- Returns the options that a printed command needs to reach the same cluster with the same login. None is a secret.
+---@param flags table the global options as typed, without a password in the URL or the user
+---@return string[] options each with its value, quoted for a shell
+local function list_connection_words(flags)
+  local words = {}
+  for _, field in ipairs{ "context", table.unpack(contexts.FIELDS) } do
+    if flags[field] then
+      table.insert(words, ("--%s %s"):format(field, files.shell_word(flags[field])))
+    end
+  end
+  return words
+end
+
 -- Returns the global options with the connection settings filled in.
 ---@param flags table the global options as typed
 ---@return table global
@@ -165,6 +178,7 @@ function contexts.resolve(flags)
   local layers = { separate_password(flags), is_named and {} or separate_password(env),
     separate_password(context or {}), { url = DEFAULT_URL, password = env.password } }
   global.context = name
+  global.typed_connection = list_connection_words(layers[1])
   inherit(global, layers, "url")
   inherit(global, layers, "cacert")
   if flags["password-file"] or flags["password-stdin"] then

@@ -5,6 +5,7 @@ local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local format = require "veena.dump.format"
 local json = require "veena.json"
+local measures = require "veena.policy.measures"
 local output = require "veena.output"
 local results = require "veena.commands.policy_results"
 local review = require "veena.commands.policy_review"
@@ -91,6 +92,9 @@ local function run_set(c, call)
   else
     local result, response = c:call("PATCH", path, body)
     output.answer(call, result, response, show_params)
+    if next(params) then
+      measures.warn_of_leftovers(c, result, true)
+    end
   end
 end
 

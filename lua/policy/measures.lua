@@ -1,4 +1,4 @@
--- After a change of the liveness policy, name the members that a rule which is now gone still holds aside.
+-- After a change of the liveness policy, name the members that a rule which is now gone or off still holds aside.
 --
 -- A measure runs until its end, whatever happens to its rule, and that can take a week.
 
@@ -11,6 +11,7 @@ local stored = require "veena.policy.stored"
 local measures = {}
 
 local KIND = "liveness"
+local NEEDS_SET_ASIDE_SLOW = { slow = true, crash_loop = true } -- the built-in rules that this parameter turns off
 local STATES = { delay = "delayed", avoid = "avoided", demote = "demoted", set_aside = "set aside" }
 
 ---@class veena.Measure an item of a member's `withheld.measures`
@@ -46,12 +47,16 @@ local function load_version(c, version)
   return spec.policy(stored.read_version(c, KIND, number))
 end
 
--- Returns a function that tells whether the active policy lacks the rule of a measure.
----@return fun(measure: veena.Measure): boolean
-local function compare_policies(c)
+-- Returns a function that names what took a measure, or returns nil if the active policy still has that rule.
+-- Nothing shows whether a parameter turns off a user's own rule, so a change of parameters names all of those.
+---@param is_set boolean? only parameters have changed
+---@return fun(measure: veena.Measure): string?
+local function compare_policies(c, is_set)
   local versions = stored.history(c, KIND)
   local active = load_version(c, versions[1])
   local active_rules = spec.fields(active).rules
+  local own_rules = spec.fields(active).own_rules or {}
+  local is_slow_off = spec.params(active).set_aside_slow == false
   local has_previous, previous = pcall(load_version, c, versions[2]) -- A policy that does not load may be the cause.
   local replaced = {}
   local had_own_review = false
@@ -61,52 +66,60 @@ local function compare_policies(c)
   end
   local dropped = rules.dropped(active)
   return function(measure)
-    if not measure.rule then
+    local rule = measure.rule
+    if not rule then
       -- A policy with its own `review` names no rule. The core starts delays itself.
-      return had_own_review and active_rules ~= nil and measure.name ~= "delay"
-    elseif contains(replaced, measure.rule) or contains(dropped, measure.rule) then
-      return true
+      if had_own_review and active_rules and measure.name ~= "delay" then
+        return "the replaced policy"
+      end
+    elseif contains(replaced, rule) or contains(dropped, rule) or active_rules and not contains(active_rules, rule) then
+      return "the removed rule " .. rule
+    elseif contains(own_rules, rule) then
+      if is_set then
+        return ("the rule %s, whatever its parameters are now,"):format(rule)
+      end
+    elseif is_slow_off and NEEDS_SET_ASIDE_SLOW[rule] then
+      return "the disabled rule " .. rule
     end
-    return active_rules ~= nil and not contains(active_rules, measure.rule)
+    return nil
   end
 end
 
 ---@param measure veena.Measure
-local function describe(id, measure)
-  local origin = "the replaced policy"
-  if measure.rule then
-    origin = "the removed rule " .. measure.rule
-  end
+local function describe(id, measure, origin)
   return ("%s stays %s by %s until %s"):format(id, STATES[measure.name] or measure.name, origin,
     os.date("!%Y-%m-%d %H:%M:%S UTC", measure["until"]))
 end
 
 -- An uncordon also lifts an operator's cordon, which must then be set again.
-local function describe_remedy(member)
+local function describe_remedy(c, member)
+  local program = table.concat({ "veena", table.unpack(c.global.typed_connection or {}) }, " ")
   local word = files.shell_word(member.id)
-  local command = "veena members uncordon " .. word
+  local command = ("%s members uncordon %s"):format(program, word)
   if member.cordoned then
-    command = ("%s && veena members cordon %s"):format(command, word)
+    command = ("%s && %s members cordon %s"):format(command, program, word)
   end
   return ("free it with `%s`"):format(command)
 end
 
+---@param is_set boolean?
 ---@return string[]
-local function list_warnings(c)
+local function list_warnings(c, is_set)
   local members = list_withheld(c)
   if not members[1] then
     return {}
   end
-  local is_left_over = compare_policies(c)
+  local find_origin = compare_policies(c, is_set)
   local warnings = {}
   for _, member in ipairs(members) do
     for _, measure in ipairs(member.withheld.measures) do
-      if measure["until"] and is_left_over(measure) then
+      local origin = measure["until"] and find_origin(measure)
+      if origin then
         local remedy = "no command ends a delay"
         if measure.name ~= "delay" then
-          remedy = describe_remedy(member)
+          remedy = describe_remedy(c, member)
         end
-        table.insert(warnings, ("%s; %s"):format(describe(member.id, measure), remedy))
+        table.insert(warnings, ("%s; %s"):format(describe(member.id, measure, origin), remedy))
       end
     end
   end
@@ -124,13 +137,14 @@ end
 
 ---Writes to standard error. The change has been made, so a failure here is only a warning.
 ---@param c table
----@param result table the response to a push or a rollback
-function measures.warn_of_leftovers(c, result)
+---@param result table the response to a push, a rollback or a change of parameters
+---@param is_set boolean? it is a change of parameters
+function measures.warn_of_leftovers(c, result, is_set)
   if not changes_liveness(result) then
     return
   end
   ---@type boolean, any
-  local ok, warnings = pcall(list_warnings, c)
+  local ok, warnings = pcall(list_warnings, c, is_set)
   if not ok and type(warnings) == "table" and warnings.interrupted then
     error(warnings, 0)
   elseif not ok then

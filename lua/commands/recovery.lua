@@ -99,12 +99,11 @@ end
 ---@return string
 local function undo_step(report)
   local undo = "undo a delete with `veena topics undelete TOPIC`"
-  if #report.waiting_for == 0 then
+  if #members_at_risk(report) == 0 then
     return ("%s, or %s"):format(undo, last_step(report))
   end
   return ("wait for those members; then %s, or run `veena recovery finish`; if a member cannot report, use "
-    .. "`veena recovery release TOPIC --id ID`%s")
-    :format(undo, #members_at_risk(report) > 0 and ", and `finish --accept-data-loss`" or "")
+    .. "`veena recovery release TOPIC --id ID`, and `finish --accept-data-loss`"):format(undo)
 end
 
 -- Would a release leave every remaining partition held?
@@ -142,9 +141,9 @@ end
 local function outdated_step(report)
   for _, d in ipairs(report.differences) do
     if d.outdated then
-      return ("%s/%d has only logs that were out of sync; start a broker that was in sync and run `veena recovery "
-        .. "adopt`, or serve them with `veena recovery release %s/%d --accept-data-loss`")
-        :format(d.topic, d.partition, d.topic, d.partition)
+      return ("%s/%d has only logs that were out of sync; start a broker that was in sync and run `veena topics "
+        .. "undelete %s`, or serve them with `veena recovery release %s/%d --accept-data-loss`")
+        :format(d.topic, d.partition, d.topic, d.topic, d.partition)
     end
   end
 end

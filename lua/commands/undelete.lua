@@ -8,6 +8,7 @@ local dry_run = require "veena.commands.dry_run"
 local dump = require "veena.commands.dump"
 local dump_format = require "veena.dump.format"
 local files = require "veena.files"
+local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
 local term = require "veena.term"
@@ -93,6 +94,34 @@ local function await_reports(c, call, name, id)
     elseif os.time() >= deadline then
       fail("%s did not report; the hold keeps the data, so run this command again once every broker is running, or "
         .. "see docs/operations/recovery.md#undo-a-delete", table.concat(awaited, ", "))
+    end
+    term.sleep(POLL_S)
+  end
+end
+
+---@param ids string[]
+local function has_live_member(c, ids)
+  for _, id in ipairs(ids) do
+    local member = client.try(c.call, c, "GET", "/v1/cluster/members/" .. http.escape(id))
+    if member and member.status == "alive" then
+      return true
+    end
+  end
+  return false
+end
+
+-- A script may run `recovery finish` next, so the other running brokers also get time to report. The topic is served
+-- meanwhile. A broker that has just failed still counts as alive, so one that `finish` does not need gets little time.
+local function await_running_brokers(c, call)
+  local began, wait_s = os.time(), call.options["wait-s"] or REPORTS_WAIT_S
+  while true do
+    local report = c:call("GET", "/v1/recovery")
+    local awaited = report.members_at_risk or report.waiting_for
+    if os.time() - began < LIFT_WAIT_S then
+      awaited = report.waiting_for
+    end
+    if not has_live_member(c, awaited) or os.time() - began >= wait_s then
+      return
     end
     term.sleep(POLL_S)
   end
@@ -212,8 +241,15 @@ local function apply_file(c, call, steps)
   dump.apply_topic(c, COMMAND, call.options.from, steps, function(step) say(call, step) end)
 end
 
+---@return integer resumed the number of partitions
 local function adopt(c, call, body)
-  while c:call("POST", "/v1/recovery/adopt", body).more do
+  local resumed = 0
+  while true do
+    local report = c:call("POST", "/v1/recovery/adopt", body)
+    resumed = resumed + report.resumed
+    if not report.more then
+      return resumed
+    end
     say(call, "adopting further partitions")
   end
 end
@@ -445,10 +481,11 @@ local function undelete(c, call)
   local prepared = hold_and_prepare(c, call, name)
   local plan = prepared.plan
   local entries = prepared.entries
+  local resumed = 0
   if plan.steps and not plan.is_back then
     adopt_with_file(c, call, plan.body, plan.steps)
   else
-    adopt(c, call, plan.body)
+    resumed = adopt(c, call, plan.body)
     apply_file(c, call, plan.steps or {})
   end
   local outcome = plan.is_back and "%s already exists with the id %s; nothing was brought back"
@@ -457,6 +494,10 @@ local function undelete(c, call)
     outcome = "%s was already back, with the id %s; it now has the settings of the file"
   end
   say(call, outcome:format(name, plan.body.topic_id))
+  if plan.is_back and resumed > 0 then
+    io.stdout:flush()
+    io.stderr:write(("resumed %d partition(s) of %s that were still held\n"):format(resumed, output.clean(name)))
+  end
   if not plan.is_back and not entries then
     if plan.current then
       say(call, describe_kept_settings(c, name))
@@ -470,6 +511,7 @@ local function undelete(c, call)
   end
   end_pause(c, call, name)
   warn_of_outdated_logs(await_reports(c, call, name, plan.body.topic_id), name)
+  await_running_brokers(c, call)
   local result, response = c:call("GET", "/v1/recovery")
   output.answer(call, result, response, function()
     local tables = require "veena.commands.recovery_tables"

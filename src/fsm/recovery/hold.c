@@ -11,7 +11,6 @@
 #define KEY_HOLD STR_LIT("hold")
 #define PREDECESSOR STR_LIT("predecessor")
 #define DELETED STR_LIT("deleted")
-#define REPLACED STR_LIT("replaced")
 #define FORKED STR_LIT("forked")
 #define UNCLEAN STR_LIT("unclean")
 #define EVIDENCE STR_LIT("evidence")
@@ -190,7 +189,7 @@ bool fsm_topic_was_deleted(struct store_txn *txn, struct str topic, struct str i
 
 bool fsm_topic_was_replaced(struct store_txn *txn, struct str topic, struct str id)
 {
-	return has_topic_mark(txn, REPLACED, topic, id);
+	return has_topic_mark(txn, MARK_REPLACED, topic, id);
 }
 
 bool recovery_was_unclean(struct store_txn *txn, struct str topic)
@@ -264,9 +263,10 @@ int recovery_on_id_replaced(struct apply *a, const struct topic *topic, struct s
 	if (rc == 0)
 		rc = legacy_unaccount(a, topic);
 	if (rc == 0)
-		rc = fsm_del(a, STORE_X_RECOVERY, recovery_topic_key(key, REPLACED, topic->name, id));
+		rc = fsm_del(a, STORE_X_RECOVERY, recovery_topic_key(key, MARK_REPLACED, topic->name, id));
 	return rc ? rc
-	          : fsm_put(a, STORE_X_RECOVERY, recovery_topic_key(key, REPLACED, topic->name, topic->id), empty, 0);
+	          : fsm_put(a, STORE_X_RECOVERY, recovery_topic_key(key, MARK_REPLACED, topic->name, topic->id), empty,
+	                    0);
 }
 
 /* A member's row forgets its store when the member gets another or is removed, so the stores are marked too. */
@@ -291,7 +291,7 @@ static int end_sessions(struct apply *a)
 static int clear_marks(struct apply *a)
 {
 	const struct str kinds[] = { MARK_REPORTED, MARK_AHEAD, MARK_AGAIN, MARK_OUTDATED, MARK_REHELD,     DELETED,
-		                     REPLACED,      EVIDENCE,   ALL,        MARK_GUESSED,  MARK_PROVISIONAL };
+		                     MARK_REPLACED, EVIDENCE,   ALL,        MARK_GUESSED,  MARK_PROVISIONAL };
 	int rc = recovery_delete_prefix(a, STORE_X_RESUMED, empty);
 	for (size_t i = 0; rc == 0 && i < ARRAY_LEN(kinds); i++)
 		rc = recovery_delete_prefix(a, STORE_X_RECOVERY, kinds[i]);

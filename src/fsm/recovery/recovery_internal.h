@@ -36,6 +36,7 @@
 #define MARK_AGAIN STR_LIT("again")
 #define MARK_OUTDATED STR_LIT("outdated")
 #define MARK_GUESSED STR_LIT("guessed")
+#define MARK_REPLACED STR_LIT("replaced")
 #define MARK_PROVISIONAL STR_LIT("provisional")
 #define MARK_REHELD STR_LIT("reheld")
 

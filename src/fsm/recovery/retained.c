@@ -23,6 +23,7 @@
 
 static const struct field retained_fields[] = {
 	FIELD(U64, retained_topic, version, "version", 0),
+	FIELD(U64, retained_topic, index, "index", 0),
 	FIELD(I64, retained_topic, retention_ms, "retention_ms", 0),
 	FIELD(I64, retained_topic, visibility_timeout_ms, "visibility_timeout_ms", 0),
 	FIELD(I64, retained_topic, max_in_flight_per_partition, "max_in_flight_per_partition", 0),
@@ -135,6 +136,57 @@ int retained_list_members(struct store_txn *txn, const struct fsm_recovery *hold
 			buf_put(&ids, &partitions[p].replicas.items[i], sizeof(struct str));
 	if (exists)
 		rc = add_current_members(txn, &current, &ids);
+	*out = sort_distinct(&ids, arena);
+	buf_fini(&ids);
+	return rc;
+}
+
+/* `mark` is the topic's name and id. A deletion during the hold shows that the hold began for another reason. */
+static int add_undeleted_members(struct store_txn *txn, const struct fsm_recovery *hold, struct str mark,
+                                 struct arena *arena, struct buf *ids)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct retained_topic record;
+	struct str_list members;
+	if (mark.len <= INCARNATION_LEN)
+		return ERR_NOTFOUND;
+	const struct str topic = { mark.p, mark.len - INCARNATION_LEN - 1 };
+	const struct str id = { mark.p + topic.len + 1, INCARNATION_LEN };
+	int rc = read_record(txn, tombstone_key(key, RECORD, topic, id), arena, &record);
+	if (rc == 0 && record.index >= hold->index)
+		rc = ERR_NOTFOUND;
+	if (rc == 0)
+		rc = retained_list_members(txn, hold, topic, id, arena, &members);
+	if (rc == 0)
+		buf_put(ids, members.items, members.count * sizeof(struct str));
+	return rc;
+}
+
+int retained_list_undeleted_members(struct store_txn *txn, const struct fsm_recovery *hold, struct arena *arena,
+                                    struct str_list *out)
+{
+	uint8_t bytes[STORE_KEY_MAX];
+	const struct str prefix = key_pair(bytes, MARK_GUESSED, STR_LIT(""));
+	struct str key;
+	struct buf ids = { 0 };
+	if (!hold->keeps_all || hold->held > 0)
+		return ERR_NOTFOUND;
+	/* Nothing records the members of a replaced id, and its logs may have acknowledged records. */
+	int rc = recovery_find_prefix(txn, STORE_X_RECOVERY, MARK_REPLACED, &key);
+	if (rc != ERR_NOTFOUND)
+		return rc ? rc : ERR_NOTFOUND;
+	rc = recovery_find_prefix(txn, STORE_X_RECOVERY, prefix, &key);
+	while (rc == 0 && str_starts(key, prefix)) {
+		rc = add_undeleted_members(txn, hold, (struct str){ key.p + prefix.len, key.len - prefix.len }, arena,
+		                           &ids);
+		if (rc)
+			break;
+		rc = store_find(txn, STORE_X_RECOVERY, key, true, &key, NULL);
+		if (rc == ERR_NOTFOUND) {
+			rc = 0;
+			break;
+		}
+	}
 	*out = sort_distinct(&ids, arena);
 	buf_fini(&ids);
 	return rc;
@@ -315,6 +367,7 @@ static int describe_topic(struct apply *a, const struct topic *topic, struct ret
 	struct packed packed;
 	*out = (struct retained_topic){
 		.version = version_of(a),
+		.index = a->index,
 		.retention_ms = topic->retention_ms,
 		.visibility_timeout_ms = topic->visibility_timeout_ms,
 		.max_in_flight_per_partition = topic->max_in_flight_per_partition,

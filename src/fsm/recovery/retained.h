@@ -17,6 +17,7 @@
 /* It has no text of the topic: a deleted name or label must not stay in the database or in backups. */
 struct retained_topic {
 	uint64_t version; /* of the deletion */
+	uint64_t index;   /* of its log entry; versions run ahead of indexes after any adoption */
 	int64_t retention_ms, visibility_timeout_ms, max_in_flight_per_partition, max_acked_ahead_per_partition;
 	int64_t created_at;
 	struct topic_extra options;    /* without labels */
@@ -31,6 +32,11 @@ MUST_CHECK int retained_get(struct store_txn *txn, struct str topic, struct str 
  * those of the topic that has the name now. ERR_NOTFOUND: any member may store it. */
 MUST_CHECK int retained_list_members(struct store_txn *txn, const struct fsm_recovery *hold, struct str topic,
                                      struct str id, struct arena *arena, struct str_list *out);
+
+/* The members whose reports decide the end of a hold that has only undone deletions: those of retained_list_members for
+ * each topic that it has brought back. ERR_NOTFOUND: the hold has done or may yet do more, so every member counts. */
+MUST_CHECK int retained_list_undeleted_members(struct store_txn *txn, const struct fsm_recovery *hold,
+                                               struct arena *arena, struct str_list *out);
 
 /* Replaces `*id` with the next id of this name that has a record, borrowed from the transaction. Start with an empty
  * one. ERR_NOTFOUND: the end. */

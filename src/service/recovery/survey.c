@@ -230,13 +230,28 @@ static void list_settings(void *arg, const struct topic_guesses *g)
 		list_setting(s, g, "labels", g->labels.count, 0);
 }
 
+/* A hold that has only undone deletions gives up nothing on a broker that had no replica of those topics. One that has
+ * registered during the hold may have brought logs that the servers know nothing about. */
+static bool is_bystander(struct store_txn *txn, const struct survey *s, const struct str_list *involved, struct str id)
+{
+	struct fsm_broker broker;
+
+	if (recovery_list_has(involved, id) || fsm_get_broker(txn, id, &broker) != 0)
+		return false;
+	return broker.registration > 0 && broker.registration < s->hold.index;
+}
+
 static int list_waiting(struct svc *svc, struct store_txn *txn, const struct recovery_body *b, struct survey *s)
 {
 	const struct fsm_members *members;
-	struct str_list own;
+	struct str_list own, involved;
 	struct err e;
 	int rc = retained_list_members(txn, &s->hold, b->topic, b->topic_id, &s->arena, &own);
 	const bool has_record = rc == 0;
+
+	if (rc == 0 || rc == ERR_NOTFOUND)
+		rc = retained_list_undeleted_members(txn, &s->hold, &s->arena, &involved);
+	const bool only_undeletes = rc == 0;
 
 	if (rc == 0 || rc == ERR_NOTFOUND)
 		rc = fsm_reader_members(&svc->reader, &members, &e);
@@ -253,6 +268,8 @@ static int list_waiting(struct svc *svc, struct store_txn *txn, const struct rec
 			s->awaited++;
 			s->unreported += unreported;
 		}
+		if (only_undeletes && is_bystander(txn, s, &involved, m->id))
+			continue;
 		if (!fsm_recovery_can_end_without(txn, &s->hold, m->id) && list_add(&s->needed, &w))
 			json_put_str(&w, m->id);
 	}

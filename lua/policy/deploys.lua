@@ -33,6 +33,23 @@ local function read_other_kinds(c, kind)
   return is_deploy, undone
 end
 
+-- An undo of an undo brings the deploy back, so the two cancel out.
+---@param undone table<integer, integer> changed in place
+local function drop_undone_undos(undone)
+  local numbers = {}
+  for number in pairs(undone) do
+    table.insert(numbers, number)
+  end
+  table.sort(numbers)
+  for i = #numbers, 1, -1 do
+    local target = undone[numbers[i]]
+    if target and undone[target] then
+      undone[target] = nil
+      undone[numbers[i]] = nil
+    end
+  end
+end
+
 ---@param steps veena.DeployStep[] changed in place
 ---@param deploy integer
 local function apply_undo(steps, deploy)
@@ -78,6 +95,7 @@ end
 ---@return integer?
 function deploys.find_unchanged(c, kind, versions)
   local is_deploy, undone = read_other_kinds(c, kind)
+  drop_undone_undos(undone)
   local numbers = {}
   for number in pairs(is_deploy) do
     table.insert(numbers, number)

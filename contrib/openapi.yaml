@@ -4758,6 +4758,7 @@ components:
     guessed_setting:
       type: object
       properties:
+        from_record: { type: boolean }
         is_adopted: { type: boolean }
         replicas: { type: integer, format: int64, minimum: 0 }
         reported: { type: integer, format: int64, minimum: 0 }

@@ -301,6 +301,16 @@ local function run(c, call, action, body)
   end
 end
 
+-- After an undelete, the servers skip a broker that had no recently deleted topic. It may still store an older one.
+local function warn_of_skipped_members(c)
+  local report = client.try(c.call, c, "GET", "/v1/recovery") -- The finish itself reports a failure.
+  if report and reason_of(report) == "operator" and report.waiting_for[1] and not members_at_risk(report)[1] then
+    io.stdout:flush()
+    io.stderr:write(("veena: warning: %s did not report; once the hold is lifted, any topic that was deleted earlier "
+      .. "and is still stored there can no longer be brought back\n"):format(table.concat(report.waiting_for, ", ")))
+  end
+end
+
 -- The usual hint for `data_loss` is to accept the loss, but another command can often still save the records.
 local function finish(c, call, body)
   local ok, failure = pcall(run, c, call, "finish", body)
@@ -481,6 +491,7 @@ return function(verb, kit)
       if plan and plan.active then
         show_plan(plan)
       end
+      warn_of_skipped_members(c)
       if not call.options["dry-run"] then
         kit.confirm(call, "Lift the hold, so that brokers may delete data again?")
       end

@@ -77,12 +77,17 @@ local DESCRIBE = {
 ---@param report table the response of a recovery route; older servers send no `settings`
 function tables.show_settings(report)
   local rows, has_new_topic = {}, false
+  local has_recorded_topic = false
   for _, item in ipairs(report.settings or {}) do
     if DESCRIBE[item.setting] then
       local value, why, remedy = DESCRIBE[item.setting](item)
       local command = remedy:find("^%-%-") and ("veena topics alter %s %s"):format(item.topic, remedy) or remedy
       table.insert(rows, { item.topic, item.setting, value, why, command })
-      has_new_topic = has_new_topic or item.is_adopted
+      if item.from_record then
+        has_recorded_topic = true
+      elseif item.is_adopted then
+        has_new_topic = true
+      end
     end
   end
   if #rows == 0 then
@@ -95,6 +100,9 @@ function tables.show_settings(report)
   end
   if has_new_topic then
     print("an adopted topic also has no schema or owner, and defaults for all else; see `veena help topics alter`")
+  end
+  if has_recorded_topic then
+    print("an undeleted topic has its former numeric settings, but no schema or owner; see `veena help topics alter`")
   end
 end
 

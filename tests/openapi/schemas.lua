@@ -78,7 +78,7 @@ return {
 		held_again?:uint would_start_empty?:uint settings?:guessed_setting[] setting_count?:uint
 		outdated?:uint was_deleted?:bool retained?:retained_topic[] ]],
 	retained_topic = "topic_id members:string[] settings?:any{}",
-	guessed_setting = "topic setting value:uint reported?:uint replicas:uint is_adopted:bool",
+	guessed_setting = "topic setting value:uint reported?:uint replicas:uint is_adopted:bool from_record?:bool",
 	refusal = "member kind:(broker,worker) code message cluster_id?",
 	witness = "member user? seen_index?:uint log_index?:uint",
 	difference = "kind topic topic_id partition:uint restored_leader? leader? can_choose?:bool absent_member? "

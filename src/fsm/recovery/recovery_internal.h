@@ -113,6 +113,8 @@ MUST_CHECK int retained_expire(struct apply *a);
 
 /* ---- tombstones.c ---- */
 
+#define TOMBSTONE STR_LIT("tombstone")
+
 /* kind \0 the CRC of the name \0 id */
 struct str tombstone_key(uint8_t key[STORE_KEY_MAX], struct str kind, struct str topic, struct str id);
 MUST_CHECK int recovery_put_number(struct apply *a, struct str key, uint64_t number);

@@ -96,6 +96,14 @@ static int add_current_members(struct store_txn *txn, const struct fsm_topic *to
 	return 0;
 }
 
+static void add_recorded_members(const struct retained_topic *record, struct buf *ids)
+{
+	const struct held_partition *partitions = record->partitions.items;
+	for (size_t p = 0; p < record->partitions.count; p++)
+		for (size_t i = 0; i < partitions[p].replicas.count; i++)
+			buf_put(ids, &partitions[p].replicas.items[i], sizeof(struct str));
+}
+
 static struct str_list sort_distinct(struct buf *ids, struct arena *arena)
 {
 	const struct str *all = (const void *)ids->data;
@@ -130,10 +138,7 @@ int retained_list_members(struct store_txn *txn, const struct fsm_recovery *hold
 		rc = retained_get(txn, topic, id, arena, &record);
 	if (rc)
 		return rc;
-	const struct held_partition *partitions = record.partitions.items;
-	for (size_t p = 0; p < record.partitions.count; p++)
-		for (size_t i = 0; i < partitions[p].replicas.count; i++)
-			buf_put(&ids, &partitions[p].replicas.items[i], sizeof(struct str));
+	add_recorded_members(&record, &ids);
 	if (exists)
 		rc = add_current_members(txn, &current, &ids);
 	*out = sort_distinct(&ids, arena);
@@ -162,6 +167,39 @@ static int add_undeleted_members(struct store_txn *txn, const struct fsm_recover
 	return rc;
 }
 
+/* The hold also keeps the topics that are still deleted, and the operator may be waiting for a broker to bring one
+ * back. Deletions from before the oldest record are skipped, because the tombstones go back to the cluster's start.
+ * ERR_NOTFOUND: a later deletion has no record, so any member may store that topic. */
+static int add_members_of_deleted(struct store_txn *txn, struct arena *arena, struct buf *ids)
+{
+	uint8_t prefix_bytes[STORE_KEY_MAX], record_key[STORE_KEY_MAX];
+	const struct str prefix = key_pair(prefix_bytes, TOMBSTONE, STR_LIT(""));
+	struct str key, row;
+	int rc = recovery_find_prefix(txn, STORE_X_RECOVERY, QUEUE, &key);
+	if (rc)
+		return rc;
+	if (key.len <= QUEUE_HEADER)
+		return ERR_CORRUPT;
+	const uint64_t oldest = get_be64(key.p + QUEUE.len);
+	key = prefix;
+	while ((rc = store_find(txn, STORE_X_RECOVERY, key, true, &key, &row)) == 0 && str_starts(key, prefix)) {
+		const struct str name = { key.p + prefix.len, key.len - prefix.len };
+		struct retained_topic record;
+		if (row.len != sizeof(uint64_t))
+			return ERR_CORRUPT;
+		const uint64_t deleted = get_le64(row.p);
+		if (deleted < oldest)
+			continue;
+		rc = read_record(txn, key_pair(record_key, RECORD, name), arena, &record);
+		if (rc)
+			return rc;
+		if (record.version != deleted)
+			return ERR_NOTFOUND;
+		add_recorded_members(&record, ids);
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
 int retained_list_undeleted_members(struct store_txn *txn, const struct fsm_recovery *hold, struct arena *arena,
                                     struct str_list *out)
 {
@@ -187,6 +225,8 @@ int retained_list_undeleted_members(struct store_txn *txn, const struct fsm_reco
 			break;
 		}
 	}
+	if (rc == 0)
+		rc = add_members_of_deleted(txn, arena, &ids);
 	*out = sort_distinct(&ids, arena);
 	buf_fini(&ids);
 	return rc;

@@ -34,7 +34,8 @@ MUST_CHECK int retained_list_members(struct store_txn *txn, const struct fsm_rec
                                      struct str id, struct arena *arena, struct str_list *out);
 
 /* The members whose reports decide the end of a hold that has only undone deletions: those of retained_list_members for
- * each topic that it has brought back. ERR_NOTFOUND: the hold has done or may yet do more, so every member counts. */
+ * each topic that it has brought back, and the replicas of the topics that are still deleted. ERR_NOTFOUND: the hold
+ * has done or may yet do more, so every member counts. */
 MUST_CHECK int retained_list_undeleted_members(struct store_txn *txn, const struct fsm_recovery *hold,
                                                struct arena *arena, struct str_list *out);
 

@@ -13,7 +13,6 @@
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/recovery/retained.h"
 
-#define TOMBSTONE STR_LIT("tombstone")
 #define RING STR_LIT("ring")
 
 struct str tombstone_key(uint8_t key[STORE_KEY_MAX], struct str kind, struct str topic, struct str id)

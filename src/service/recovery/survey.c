@@ -204,6 +204,8 @@ static void list_setting(struct survey *s, const struct topic_guesses *g, const 
 		json_field_u64(&w, "reported", reported);
 	json_field_u64(&w, "replicas", g->reported_replicas ? g->reported_replicas : g->replicas);
 	json_field_bool(&w, "is_adopted", g->is_created);
+	if (g->is_created && !guesses_cover_numbers(g))
+		json_field_bool(&w, "from_record", true);
 	json_end_object(&w);
 }
 

@@ -368,6 +368,10 @@ describe("veena topics undelete", function()
 		local out = undelete(site, "t", { log(t, 0, 5, 1) }, { b2 = {} })
 		assert.matches("no broker has a log of t/1, t/2;.*exit=0", out)
 		assert.not_matches("%-%-replicas", out)
+		for _, text in ipairs { out, (site.sh:ok("veena recovery status")) } do
+			assert.matches("has its former numeric settings, but no schema or owner", text)
+			assert.not_matches("defaults for all else", text)
+		end
 		local after = site.node:get("/v1/topics/t", 200).json
 		for _, field in ipairs { "id", "partitions", "replicas", "min_in_sync", "retention_ms", "created_at" } do
 			assert.equal(before[field], after[field], field)
@@ -397,7 +401,7 @@ describe("veena topics undelete", function()
 		site:register("b3")
 		assert.same({ "b3" }, list_needed())
 		site:report("b3", {})
-		site.sh:ok("veena --yes recovery finish", "no recovery hold is active")
+		assert.matches("warning: b2 did not report", site.sh:ok("veena --yes recovery finish", "no recovery hold is active"))
 
 		-- The first adoption has advanced the versions beyond the log's indexes.
 		site.sh:ok("veena --yes topics delete t")
@@ -409,6 +413,26 @@ describe("veena topics undelete", function()
 		assert.matches("u is back.*exit=0", undelete(site, "u", logs, { b2 = {}, b3 = {} }))
 		site.sh:ok("veena recovery hold")
 		assert.same({ "b1", "b2", "b3" }, list_needed())
+	end)
+
+	harness.case("leaves a hold that needs the brokers of another deleted topic", ALONE, function(c)
+		local site = begin(c, "b2")
+		local function list_needed() return site.node:get("/v1/recovery", 200).json.members_at_risk end
+		site.node:post("/v1/control/rebalance/pause", { reason = "the topics must stay apart" }, 200)
+		site:create("u", 1, 1)
+		site:register("b1")
+		site.sh:ok("veena --yes members cordon b2")
+		local t = site:create("t", 1, 1)
+		assert.equal("b1", t.owner_id)
+		site:register("b3")
+		site.sh:ok("veena --yes topics delete u && veena --yes topics delete t")
+		assert.matches("t is back.*exit=0", undelete(site, "t --wait-s 2", { log(t, 0, 5) }))
+		assert.same({ "b2" }, list_needed())
+		site.sh:exits(1, "veena --yes recovery finish", "data_loss")
+
+		-- A deletion that leaves no record may concern any broker.
+		site.sh:ok("veena topics create jobs --partitions 1 --stateless && veena --yes topics delete jobs")
+		assert.same({ "b2", "b3" }, list_needed())
 	end)
 
 	harness.case("holds a partition with only outdated logs until it is released", ALONE, function(c)

@@ -72,11 +72,11 @@ describe("a fleet with steady loads", function()
 end)
 
 describe("workers at rest with noisy reports", function()
-  ---Returns three workers that have 16 equal shards each, and steady averages.
-  local function start(policies)
+  ---Returns three workers that have 16 equal shards each, and steady averages. `stats` are each worker's own numbers.
+  local function start(policies, stats)
     local description = { members = {}, topics = { { name = "jobs", partitions = 48 } }, assignments = {} }
     for i = 1, 3 do
-      description.members[i] = { id = "w" .. i, kind = "worker" }
+      description.members[i] = { id = "w" .. i, kind = "worker", stats = stats }
     end
     for number = 0, 47 do
       description.assignments[number + 1] = { topic = "jobs", partition = number, owner_id = "w" .. number // 16 + 1,
@@ -96,6 +96,16 @@ describe("workers at rest with noisy reports", function()
     end
     assert.is_true(workers:settle(policies).converged)
     assert.near(20e9, workers:load("w1", "memory"), 2e9)
+  end)
+
+  it("do so too if their own numbers are noisy enough to set the tolerance", function()
+    local policies = { rebalance = veena.shipped("rebalance", { metric = "cpu", extra_metrics = "memory" }) }
+    local workers = start(policies, { cpu = 16, memory = 16e9 })
+    for number = 0, 7 do
+      workers:set_load("jobs", number, { memory = 3e9 })
+    end
+    assert.is_true(workers:settle(policies).converged)
+    assert.near(21.3e9, workers:load("w1", "memory"), 3e9)
   end)
 
   it("still give a new worker its share", function()

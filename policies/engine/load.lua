@@ -28,7 +28,6 @@ local CANDIDATES = 48 -- partitions of each member to combine for a further metr
 -- While the fleet is balancing, a noisy partition moves from this fraction of the least load that helps. One that was
 -- just too tiny would otherwise end the rest as soon as its average drifts up.
 local TINY_MARGIN <const> = 2 / 3
-local ESTIMATE_MARGIN <const> = 1 / 4 -- The estimate of the workers' noise itself varies by about a tenth.
 
 -- The goals that keep a margin against noise.
 local IS_LATER_BALANCE = { load = true, replicas = true, topics = true }
@@ -264,20 +263,15 @@ end
 
 ---Returns how much of its limit a later balance must leave unused if the reports vary. Otherwise it would fill the gap
 ---up to where this goal starts again. A further metric must still find an exchange in an even fleet, so it allows only
----for the drift of these two members, and for that of a tolerance which the workers' own noise sets.
+---for the drift of these two members.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member): number
 local function find_noise_margin(plan, sum, from, to)
   local is_active = is_balancing(plan, sum)
   local scale = math.min(from[sum.scale], to[sum.scale])
-  local summary = sums.summarize(plan, sum, plan.pool_of[to.pool])
-  if not plan.goal.metric then
-    return noise.scale(plan, summary.mean, is_active) * scale
+  if plan.goal.metric then
+    return noise.find_gap_margin(plan, sum, from, to, is_active) * scale
   end
-  local margin = noise.find_gap_margin(plan, sum, from, to, is_active)
-  if not is_active then
-    margin = margin + ESTIMATE_MARGIN * summary.worker_noise
-  end
-  return margin * scale
+  return noise.scale(plan, sums.summarize(plan, sum, plan.pool_of[to.pool]).mean, is_active) * scale
 end
 
 ---Members carry their share of a reported number. Without reports, the goal does nothing.

@@ -250,6 +250,9 @@ function sums.find_limit(plan, sum, from, to)
   local margin = gap
   if plan.goal.metric then
     margin = tolerance
+    if plan.is_resting then -- The estimate of the workers' noise drifts too, and the tolerance with it.
+      margin = margin + summary.worker_noise / 2
+    end
   end
   if from.site == to.site and (plan.goal.metric or plan.is_large and is_filling(plan, from, to)) then
     mean = summary.site_means[to.site] or mean

@@ -316,7 +316,12 @@ paths:
       operationId: maintenance_stop
       summary: "End maintenance"
       description: "Permission: admin. Any node forwards this request to the leader."
-      parameters: [{ $ref: "#/components/parameters/idempotency_key" }]
+      parameters:
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+        - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
         content:
           application/json:
@@ -328,8 +333,9 @@ paths:
           content:
             application/json:
               examples: { stop: { summary: "POST /v1/cluster/maintenance/stop", value: {"members":["b3"]} } }
-              schema: { $ref: "#/components/schemas/maintenance_change" }
-          description: OK
+              schema:
+                anyOf: [{ $ref: "#/components/schemas/maintenance_change" }, { $ref: "#/components/schemas/dry_run" }]
+          description: "OK, or the result of a dry run"
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -544,8 +550,22 @@ paths:
       description: "Permission: admin. Any node forwards this request to the leader."
       parameters:
         - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
         - { $ref: "#/components/parameters/idempotency_key" }
       responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
+          description: "The result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
         "204":
           description: Done
           headers:

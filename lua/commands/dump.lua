@@ -2,6 +2,7 @@
 -- and assignments are dumped only for `veena simulate`.
 
 local EXIT = require "veena.exit_codes"
+local audience = require "veena.audience"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local cluster = require "veena.dump.cluster"
@@ -114,21 +115,32 @@ local function review_policies(c, call, steps, question)
     end
   end
   review.advise(c, call, change, question)
+  return change
 end
 
--- The labels are simulated under the active policies, which says nothing if the file replaces those.
-local function review_labels(c, call, steps)
+---The review of the policies knows no new labels, so those are simulated under the file's policies. That review has
+---listed the moves of new settings, but a person is also asked about them, as by `settings set`.
+---@param c table
+---@param call table
+---@param steps veena.LoadStep[]
+---@param reviewed veena.PolicyChange
+local function review_side_effects(c, call, steps, reviewed)
   local labels = {}
   for _, step in ipairs(steps) do
-    if step.policy then
-      return
-    elseif step.relabels then
+    if step.relabels then
       labels[step.relabels] = step.body.labels
     end
   end
+  local state = {}
   if next(labels) then
+    state.topic_labels = labels
+  end
+  if next(reviewed.settings) and (state.topic_labels or changes.is_interactive(call) and audience.is_person()) then
+    state.settings = reviewed.settings
+  end
+  if next(state) then
     guard.review(c, call, { "moves" },
-      { method = "PATCH", path = "/v1/topics", what = "labelling topics", state = { topic_labels = labels } })
+      { method = "PATCH", path = "/v1/topics", what = "loading", state = state, policies = reviewed.restored })
   end
 end
 
@@ -228,14 +240,13 @@ dump.load = {
         print("would " .. step.what)
       end
       preview(c, steps)
-      review_policies(c, call, steps)
+      local reviewed = review_policies(c, call, steps)
       if options["dry-run"] then
-        review_labels(c, call, steps)
+        review_side_effects(c, call, steps, reviewed)
       end
       return options["exit-code"] and EXIT.DRIFT or 0
     else
-      review_policies(c, call, steps, "load it anyway?")
-      review_labels(c, call, steps)
+      review_side_effects(c, call, steps, review_policies(c, call, steps, "load it anyway?"))
       local stopped = changes.is_interactive(call) and preview(c, steps) or 0
       if stopped > 0 then
         changes.confirm(call, ("%d of the partitions would reject writes; continue?"):format(stopped))

@@ -27,6 +27,8 @@ local ATTEMPTS = 5 -- of a change that conflicts with another client's
 ---@field show_dry_run? fun(result: table, what: string)
 ---@field credentials? veena.CredentialChange for effects/lockout.lua
 ---@field state? veena.StateChange for effects/moves.lua
+---@field policies? table<string, table> for effects/moves.lua: by kind, those that replace the active ones meanwhile
+---@field topic_fields? table for effects/topic_data.lua
 ---@field may_stop_writes? boolean for effects/outage.lua
 
 ---@class veena.Effect

@@ -4,6 +4,8 @@ local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local conditions = require "veena.conditions"
+local desired = require "veena.commands.desired_state"
+local guard = require "veena.commands.guard"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
@@ -210,11 +212,37 @@ end
 ---@param c table
 ---@param call table
 ---@param ids string[]
+---@return boolean may_send
+local function admit_stop(c, call, ids)
+  local is_dry_run = call.options["dry-run"]
+  if call.options.wait and not is_dry_run then -- The request is sent once the members are back.
+    return true
+  elseif is_dry_run then
+    ids = omit_departed_workers(c, ids)
+  end
+  if not ids[1] then
+    desired.report(call, { text = "the workers have left" })
+    return false
+  end
+  local effects = { "moves" }
+  if call.options.wait then
+    effects = {}
+  end
+  return guard.admit(c, call, effects, { method = "POST", path = PATH .. "/stop", body = { members = ids },
+    what = "ending the maintenance of " .. table.concat(ids, ", "), state = { ends_maintenance = ids } })
+end
+
+---@param c table
+---@param call table
+---@param ids string[]
 local function stop(c, call, ids)
-  for _, name in ipairs{ "reason", "for-s", "ignore", "dry-run" } do
+  for _, name in ipairs{ "reason", "for-s", "ignore" } do
     if call.options[name] then
       fail(EXIT.USAGE, "--%s applies only to start", name)
     end
+  end
+  if not admit_stop(c, call, ids) then
+    return
   end
   local wait, since_s, body, answer = waiter(call), term.monotonic(), nil, nil
   local function send()

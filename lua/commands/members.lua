@@ -322,12 +322,11 @@ return function(verb, kit)
       run = function(c, call)
         local id = call.args[1]
         local path = path_of(id, "decommission")
-        if call.options.cancel and call.options["dry-run"] then
-          client.fail(2, "decommission: --cancel cannot be combined with --dry-run")
-        elseif call.options.cancel then
-          ask(c, call, "DELETE", path, nil, nil, function()
-            print(id .. " is no longer draining")
-          end)
+        if call.options.cancel then
+          local request = { method = "DELETE", path = path, what = "cancelling the decommission of " .. id }
+          if guard.admit(c, call, {}, request) then
+            patch(c, call, request, "%s is no longer draining")
+          end
           return
         elseif not call.options["dry-run"] then
           kit.confirm(call, ("move everything off %q and remove it?"):format(id))

@@ -287,9 +287,9 @@ local alter = {
     local name = call.args[1]
     return { method = "PATCH", path = topic_path(name), body = topic_body(call, change),
       what = "altering topic " .. name, may_stop_writes = changes.may_stop_writes("PATCH", change),
-      state = change.labels and { topic_labels = { [name] = change.labels } } }
+      state = change.labels and { topic_labels = { [name] = change.labels } }, topic_fields = change }
   end,
-  effects = { "outage", "moves" },
+  effects = { "outage", "moves", "topic_data" },
   run = function(c, call, request)
     write_topic(c, call, request, function(t)
       print(("altered %s"):format(t.name))

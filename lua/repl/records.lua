@@ -254,8 +254,11 @@ local function alter_topic(c, name, change, ...)
     request.body = change
     fields = json.decode(change)
   end
-  if type(fields) == "table" and type(fields.labels) == "table" then
-    request.state = { topic_labels = { [name] = fields.labels } }
+  if type(fields) == "table" then
+    request.topic_fields = fields
+    if type(fields.labels) == "table" then
+      request.state = { topic_labels = { [name] = fields.labels } }
+    end
   end
   if guard.admit(c, call, verb.effects, request) then
     guard.send(c, request)

@@ -1,5 +1,5 @@
--- Find the moves that a change of settings, labels, cordons or pauses would cause. The commands run this on a copy of
--- the cluster's state, and the leader runs it for the dashboard.
+-- Find the moves that a change of settings, labels, cordons, maintenance or pauses would cause. The commands run this
+-- on a copy of the cluster's state, and the leader runs it for the dashboard.
 
 local controller = require "veena.spec.controller"
 local labels = require "veena.spec.labels"
@@ -13,6 +13,7 @@ local side_effects = {}
 ---@field labels? table<string, veena.LabelChange> by member id
 ---@field topic_labels? table<string, veena.LabelChange> by topic
 ---@field cordoned? table<string, boolean> by member id
+---@field ends_maintenance? string[] member ids
 ---@field resume? string the kind of a policy that is paused
 
 ---@class veena.CausedMove
@@ -57,6 +58,12 @@ local function apply(c, change, is_of_workers)
     if c:member(id) then
       changed = controller.copy(changed)
       controller.cordon(changed, id, is_cordoned)
+    end
+  end
+  for _, id in ipairs(change.ends_maintenance or {}) do
+    if c:member(id) then
+      changed = controller.copy(changed)
+      controller.end_maintenance(changed, id)
     end
   end
   for name, value in pairs(change.settings or {}) do
@@ -116,6 +123,23 @@ local function subtract(moves, due)
   return rest
 end
 
+---@param moves veena.CausedMove[]
+---@param ids string[]
+---@return veena.CausedMove[] moves those that leave one of the members
+local function select_from(moves, ids)
+  local is_source = {}
+  for _, id in ipairs(ids) do
+    is_source[id] = true
+  end
+  local selected = {}
+  for _, move in ipairs(moves) do
+    if is_source[move.from] then
+      table.insert(selected, move)
+    end
+  end
+  return selected
+end
+
 ---@param policies table<string, userdata>
 ---@param c table
 ---@param change veena.StateChange
@@ -130,6 +154,10 @@ local function find_in_fleet(policies, c, change, is_of_workers, deadline_ms)
   local with = run(policies, changed, deadline_ms)
   if not with.moves[1] and with.leader_changes == 0 then
     return { moves = {}, leader_changes = 0, is_complete = with.converged }
+  end
+  if change.ends_maintenance then -- A run without the change would wait for the grant to expire, and then do the same.
+    local rebuilt = select_from(with.moves, change.ends_maintenance)
+    return { moves = rebuilt, leader_changes = 0, is_complete = with.converged }
   end
   local without = run(policies, c, deadline_ms, change.resume)
   if not without.converged then -- Any of the moves may have been due.

@@ -1,4 +1,4 @@
--- Find the replicas and shards that a change of settings, labels, cordons or pauses would move.
+-- Find the replicas and shards that a change of settings, labels, cordons, maintenance or pauses would move.
 --
 -- A simulation takes far longer than the change itself, so it runs only if a policy can read what changes. Two further
 -- rules keep loops fast: a script's change of a topic is not simulated if there are many topics, and the simulations of
@@ -88,12 +88,31 @@ local function is_paused(c, kind)
   return false
 end
 
+---Maintenance keeps the replicas of a member that is down from being rebuilt. One that is up only gets its work back.
+---@param c table
+---@param ids string[]
+---@return boolean
+local function is_any_down_in_maintenance(c, ids)
+  local is_down = {}
+  for _, grant in ipairs(c:call("GET", client.path("/v1/cluster/maintenance", { consistency = "leader" })).members) do
+    is_down[grant.id] = not grant.up
+  end
+  for _, id in ipairs(ids) do
+    if is_down[id] then
+      return true
+    end
+  end
+  return false
+end
+
 ---@param c table
 ---@param inputs veena.PolicyInputs
 ---@param change veena.StateChange
 ---@return boolean
 local function can_move(c, inputs, change)
-  if change.resume then
+  if change.ends_maintenance then
+    return is_any_down_in_maintenance(c, change.ends_maintenance)
+  elseif change.resume then
     return spec.kinds[change.resume] ~= nil and change.resume ~= "admission" and is_paused(c, change.resume)
   end
   return change.cordoned ~= nil or reads_settings(inputs, change.settings) or reads_labels(inputs, change.labels, true)
@@ -167,13 +186,14 @@ end
 ---@param c table
 ---@param call table
 ---@param change veena.StateChange
+---@param new_policies? table<string, table>
 ---@param deadline number
 ---@return veena.Effect[]
-local function simulate_change(c, call, change, deadline)
+local function simulate_change(c, call, change, new_policies, deadline)
   local simulate = require "veena.commands.simulate" -- Most commands never get here, so they do not load these.
   local side_effects = require "veena.spec.side_effects"
   local is_put_off = change.resume ~= "rebalance" and is_paused(c, "rebalance")
-  local cluster, policies, groups = simulate.prepare(c, {})
+  local cluster, policies, groups = simulate.prepare(c, { restored = new_policies })
   c:check_timeout()
   local deadline_ms = spec.now_ms() + 1000 * (deadline - term.monotonic())
   ---@type veena.SideEffects
@@ -231,9 +251,10 @@ return {
     sessions[c] = sessions[c] or { read_at = -math.huge, used_s = 0, used_at = 0 }
     local session = sessions[c]
     refresh_inputs(c, session, change)
+    local has_new_policies = next(request.policies or {}) ~= nil -- They may read anything.
     if not session.inputs and (call.options["dry-run"] or audience.is_person()) then
       client.fail(EXIT.FAILED, "you may not read the policies")
-    elseif not (session.inputs and can_move(c, session.inputs, change)) then
+    elseif not (session.inputs and (has_new_policies or can_move(c, session.inputs, change))) then
       return {}
     end
     local reason = find_reason_to_skip(c, call, session, change)
@@ -249,6 +270,6 @@ return {
     local _ <close> = setmetatable({}, { __close = function()
       session.used_s = session.used_s + term.monotonic() - began
     end })
-    return simulate_change(c, call, change, deadline)
+    return simulate_change(c, call, change, request.policies, deadline)
   end,
 }

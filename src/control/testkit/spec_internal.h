@@ -296,6 +296,7 @@ LUA_JUMPS void spec_add_methods(lua_State *L);
 LUA_JUMPS int spec_label(lua_State *L);  /* controller.label(cluster, { { member= or topic=, labels= } }), in place */
 LUA_JUMPS int spec_cordon(lua_State *L); /* controller.cordon(cluster, id, is_cordoned), in place */
 LUA_JUMPS int spec_copy(lua_State *L);   /* returns an unchanged copy of the cluster at 1 */
+LUA_JUMPS int spec_end_maintenance(lua_State *L); /* controller.end_maintenance(cluster, id), in place */
 /* Returns the cluster that gets the step's commands. It has a view of its own only after spec_commit_step. */
 LUA_JUMPS struct spec_cluster *spec_begin_step(lua_State *L, struct spec_cluster **from);
 LUA_JUMPS void spec_commit_step(lua_State *L, struct spec_cluster *c, struct spec_cluster *from);

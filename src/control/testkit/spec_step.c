@@ -338,6 +338,17 @@ int spec_cordon(lua_State *L)
 	return 0;
 }
 
+int spec_end_maintenance(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, 1);
+	const struct str id = str_of(luaL_checkstring(L, 2));
+	if (c->is_borrowed)
+		return luaL_error(L, "cannot modify a node's live state");
+	spec_add_command(L, c, CMD_MAINTENANCE_END, &(struct cmd_maintenance_end){ .members = { &id, 1 } });
+	spec_apply_added(L, c);
+	return 0;
+}
+
 int spec_copy(lua_State *L)
 {
 	struct spec_cluster *from = spec_check_cluster(L, 1);

@@ -304,6 +304,7 @@ static LUA_JUMPS int open_controller(lua_State *L)
 		{ "count_partitions", spec_count_partitions },
 		{ "disable_shortcuts", disable_shortcuts },
 		{ "dismiss_workers", dismiss_workers },
+		{ "end_maintenance", spec_end_maintenance },
 		{ "has_recovery_hold", has_recovery_hold },
 		{ "is_broker_down", is_broker_down },
 		{ "label", spec_label },

@@ -125,6 +125,37 @@ describe("a change that moves replicas", function()
 			" to b5")
 	end)
 
+	Fleet.case("is named for a load with a policy, a topic's data and the end of a maintenance", FLEET, function(fleet)
+		local sh = fleet.sh
+		push_layout(fleet)
+		sh:ok("veena dump --all | sed '/\"name\":\"t\"/s/}$/,\"labels\":{\"tier\":\"cold\"}}/' >cold.jsonl")
+		sh:ok("veena policy rollback layout && veena members maintenance start b1 --reason disk")
+		sh:ok("veena --yes decommission b2")
+		local read_changes = "veena log | grep ' admin '" -- The policies are still reacting.
+		local before = sh:ok(read_changes)
+		sh:ok("veena decommission b2 --cancel --dry-run", "cancelling the decommission of b2 would succeed")
+		assert.equal("ending the maintenance of b1 would succeed\n", sh:ok("veena members maintenance stop b1 --dry-run"))
+		sh:ok("veena topics alter t --replicas 3 --dry-run", "copies data to new replicas, 12 in all")
+		sh:ok("veena -e 'topic\"t\":alter{ replicas = 1, dry_run = true }'", "deletes replicas, 12 in all")
+		sh:ok("veena topics alter t --retention-ms 1h --dry-run", "delete records older than 1h")
+		assert.equal("altering topic t would succeed\n", sh:ok("veena topics alter t --retention-ms 30d --dry-run"))
+		assert.equal(before, sh:ok(read_changes))
+		assert.equal("b2 is no longer draining\n", sh:ok("veena decommission b2 --cancel"))
+		assert.equal("maintenance ended: b1\n", sh:ok("veena members maintenance stop b1"))
+		sh:ok("veena load --all cold.jsonl --dry-run", "moves 6 replicas")
+
+		sh:ok("veena members maintenance start b1 --reason disk")
+		fleet.brokers.b1:stop()
+		fleet:wait("b1 is down", function()
+			return not fleet.node:get("/v1/cluster/maintenance", 200).json.members[1].up
+		end)
+		assert.not_matches("this change moves", sh:ok("veena members maintenance stop b1 --dry-run"))
+		sh:ok("veena policy set rebalance replace_dead_after_s=30m")
+		sh:ok("veena members maintenance stop b1 --dry-run", " 6 replicas once the rebalance resumes")
+		assert.equal("maintenance ended: b1\n", sh:ok("veena members maintenance stop b1 2>errors"))
+		sh:ok("cat errors", " 6 replicas once the rebalance resumes")
+	end)
+
 	Fleet.case("is simulated only if a policy reads it, and a review that fails blocks nothing", FLEET, function(fleet)
 		local sh = fleet.sh
 		sh:write("requests.lua", [[
@@ -165,8 +196,14 @@ describe("a change that moves replicas", function()
 	end)
 
 	Fleet.case("is reviewed on the leader for the dashboard", FLEET, function(fleet)
-		local function try(change, status)
-			return fleet.node:post("/v1/policies/rebalance/try", { side_effects = change }, status or 200).json.side_effects
+		local function post(change, status)
+			return fleet.node:post("/v1/policies/rebalance/try", { side_effects = change }, status).json.side_effects
+		end
+		local function try(change) -- On a busy machine, the leader's time limit can cut a review short.
+			return fleet:wait("a complete review", function()
+				local found = post(change, 200)
+				return found.complete and found
+			end)
 		end
 		fleet:add_broker("b5", { tags = { rack = "e" } })
 		assert.equal("b5", try({ resume = "rebalance" }).moves[1].to)
@@ -174,8 +211,8 @@ describe("a change that moves replicas", function()
 		assert.equal(0, try({ cordoned = { b5 = true } }).move_count)
 		fleet.node:patch("/v1/cluster/members/b5", { placeable = false }, 200)
 		assert.equal("b5", try({ cordoned = { b5 = false } }).moves[1].to)
-		try({ cordoned = { b5 = "no" } }, 400)
-		try({ resume = "nothing" }, 400)
+		post({ cordoned = { b5 = "no" } }, 400)
+		post({ resume = "nothing" }, 400)
 	end)
 end)
 
@@ -224,11 +261,18 @@ describe("the question about a side effect", function()
 			answer("y")
 			finish(0)
 			undo()
+			sh:write("site.jsonl", '{"kind":"setting","name":"site_tag","value":"zone"}')
+			start("veena load site.jsonl")
+			terminal:wait("continue? [y/N]", 30000)
+			terminal:line("n")
+			assert.matches("this change moves", finish(1))
+			assert.equal("rack", fleet.node:get("/v1/settings", 200).json.site_tag)
 			start("veena members label b1 retired=no && veena members label b1 retired")
 			finish(0)
 
 			for _, line in ipairs { "bash plain.sh", "sh plain.sh", "bash loop.sh", "bash jobs.sh", "bash exec.sh",
-				"sh exec.sh", "make -s", change .. " | cat", "true | " .. change, "x=$(" .. change .. ")",
+				"sh exec.sh", "bash -c 'ls; " .. change .. "'", "make -s",
+				change .. " | cat", "true | " .. change, "x=$(" .. change .. ")",
 				change .. " & wait $!", change .. " --yes", "veena run change.lua", "veena -e \"$(cat change.lua)\"" } do
 				start(line)
 				assert.matches("moves 6 replicas", finish(0), line)
@@ -271,7 +315,8 @@ describe("a dry run on the previous release", function()
 		for _, url in ipairs { "$N1", "$N2" } do
 			for _, line in ipairs { "users grant ann --none", "users grant ann --remove --grant observe", "users passwd ann",
 				"tokens revoke $(cat token)", "members label b1 a=b", "members cordon b1", "members uncordon b1",
-				"control pause liveness why", "control resume rebalance", "settings set max_moves=1" } do
+				"control pause liveness why", "control resume rebalance", "settings set max_moves=1",
+				"members maintenance stop b1", "decommission b1 --cancel" } do
 				sh:ok(("veena --url %s %s --dry-run"):format(url, line), "nothing was changed")
 			end
 			sh:ok(("veena --url %s settings set site_tag=zone --dry-run"):format(url), "this change moves")

@@ -23,6 +23,7 @@ local OPTIONS_WITH_VALUE = { ["--rcfile"] = true, ["--init-file"] = true, ["--in
 ---@field parent string
 ---@field group string
 ---@field foreground_group string of its terminal
+---@field child_faults string the page faults of the children that it has waited for
 
 ---@param pid string
 ---@param name string
@@ -38,9 +39,19 @@ end
 ---@param pid string
 ---@return audience.Process?
 local function read_process(pid)
-  local own_pid, name, parent, group, foreground_group =
-    read_proc_file(pid, "stat"):match("^(%d+) %((.*)%) %S (%d+) (%d+) %S+ %S+ (%S+)")
-  return own_pid and { name = name, pid = own_pid, parent = parent, group = group, foreground_group = foreground_group }
+  local own_pid, name, parent, group, foreground_group, child_faults =
+    read_proc_file(pid, "stat"):match("^(%d+) %((.*)%) %S (%d+) (%d+) %S+ %S+ (%S+) %S+ %S+ (%d+)")
+  return own_pid and { name = name, pid = own_pid, parent = parent, group = group, foreground_group = foreground_group,
+    child_faults = child_faults }
+end
+
+local has_run_programs = false
+
+---Call this before the command starts any program of its own, such as one that prints a password.
+function audience.begin_command()
+  local own = read_process("self")
+  has_run_programs = own ~= nil and own.child_faults ~= "0"
+  audience.source = "command"
 end
 
 ---A script that turns on job control with `set -m` also starts foreground jobs. Its shell has a file or -c among its
@@ -58,12 +69,16 @@ local function is_interactive(shell)
   return true
 end
 
----A script that ends with `exec veena` leaves its job to this process, but the shell has not started veena.
+---A script that ends with `exec veena` leaves its job to this process, but the shell has not started veena. The same
+---holds for the last command of `bash -c`. Such a process has usually run other programs before. Only zsh does that in
+---a job of its own, for `NAME=$(...) veena`.
 ---@param own audience.Process
 ---@param shell audience.Process
 ---@return boolean
 local function was_started_by(own, shell)
-  if not SHELLS[shell.name] then
+  if has_run_programs and shell.name ~= "zsh" then
+    return false
+  elseif not SHELLS[shell.name] then
     return true
   end
   local started = (os.getenv("_") or ""):match("[^/]*$")

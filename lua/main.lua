@@ -35,7 +35,7 @@ local function run(args)
   elseif #words == 1 and words[1] == "repl" or #words == 0 and term.is_terminal("stdin") then
     return require("veena.repl").start(contexts.resolve(flags))
   end
-  audience.source = "command"
+  audience.begin_command()
   return command.run(flags, words, { connect = connect })
 end
 

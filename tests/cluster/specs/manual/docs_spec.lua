@@ -174,6 +174,10 @@ describe("the commands in", function()
 		local remove = table.remove(steps)
 		for _, step in ipairs(steps) do
 			step.command = step.command:gsub("example%-broker %l+", "%0 --url $VEENA_URL")
+			if step.command:find("^veena policy push") then -- A reader takes longer than the restarted broker does.
+				run(c, { command = "veena health --wait" })
+				run(c, { command = "while veena simulate 2>&1 | grep -q 'no load report'; do sleep 0.1; done" })
+			end
 			run(c, step)
 		end
 		run(c, { command = "veena health --wait && veena why clicks/0 | grep '^cause.*ssd_only'" })

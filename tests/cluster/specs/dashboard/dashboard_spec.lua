@@ -253,8 +253,19 @@ local function operate_members(page, leader)
 	page:go("moves", "paused the rebalance")
 	page:sees("broker-2 0 of")
 	page:inspect("drains")
+	-- The leader's review has a time limit, so its next result is replaced. side_effects_spec.lua checks real ones.
+	page.b:run([[const original = window.fetch;
+		window.fetch = async (url, options) => {
+			const response = await original(url, options);
+			if (options.body !== '{"side_effects":{"resume":"rebalance"}}' || !response.ok) return response;
+			window.fetch = original;
+			const data = await response.json();
+			const moves = [{ topic: "t", partition: 0, from: "broker-2", to: "broker-3" }];
+			Object.assign(data.side_effects, { moves, move_count: 2, complete: false });
+			return new Response(JSON.stringify(data), response);
+		};]])
 	page:press("Resume rebalance")
-	page:sees("from broker-2 to", "dialog .warn")
+	page:sees("causes at least 2 moves: t/0 from broker-2 to broker-3", "dialog .warn")
 	page:close_dialog()
 	page:press("Cancel drain")
 	page:act("Keep broker-2", "no longer draining")

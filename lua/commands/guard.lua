@@ -147,6 +147,18 @@ local function send_dry_run(c, request)
   return result, { method = request.method, body = json.encode(result) .. "\n" }
 end
 
+---Scripts may match or compare the server's text, and json.encode would write its keys in another order on each run.
+---@param body string a JSON object that is not empty
+---@param effects veena.Effect[]
+---@return string
+local function append_effects(body, effects)
+  local items = {}
+  for i, effect in ipairs(effects) do
+    items[i] = ('{"code":%s,"message":%s}'):format(json.encode(effect.code), json.encode(effect.message))
+  end
+  return ('%s,"effects":[%s]}\n'):format(body:match("^(.*)}"), table.concat(items, ","))
+end
+
 ---@param c table
 ---@param call table
 ---@param names string[]
@@ -163,7 +175,7 @@ local function dry_run(c, call, names, request)
     for i, effect in ipairs(effects) do
       result.effects[i] = { code = effect.code, message = effect.message }
     end
-    response = { method = request.method, body = json.encode(result) .. "\n" }
+    response = { method = request.method, body = append_effects(response.body, effects) }
   end
   output.answer(call, result, response, function()
     if result.validated == false then

@@ -136,6 +136,9 @@ describe("a change that moves replicas", function()
 		sh:ok("veena decommission b2 --cancel --dry-run", "cancelling the decommission of b2 would succeed")
 		assert.equal("ending the maintenance of b1 would succeed\n", sh:ok("veena members maintenance stop b1 --dry-run"))
 		sh:ok("veena topics alter t --replicas 3 --dry-run", "copies data to new replicas, 12 in all")
+		assert.equal('{"dry_run":true,"would":true,"intents":[{"op":"alter","topic":"t","partitions":12}],"reasons":[],'
+			.. '"effects":[{"code":"deletes_data","message":"this change deletes replicas, 12 in all"}]}\n',
+			sh:ok("veena --json topics alter t --replicas 1 --dry-run 2>/dev/null"))
 		sh:ok("veena -e 'topic\"t\":alter{ replicas = 1, dry_run = true }'", "deletes replicas, 12 in all")
 		sh:ok("veena topics alter t --retention-ms 1h --dry-run", "delete records older than 1h")
 		assert.equal("altering topic t would succeed\n", sh:ok("veena topics alter t --retention-ms 30d --dry-run"))

@@ -70,13 +70,13 @@ local function is_interactive(shell)
 end
 
 ---A script that ends with `exec veena` leaves its job to this process, but the shell has not started veena. The same
----holds for the last command of `bash -c`. Such a process has usually run other programs before. Only zsh does that in
----a job of its own, for `NAME=$(...) veena`.
+---holds for the last command of `bash -c`. Such a process has usually run other programs before. A typed command has
+---too if the shell expands `$(...)` inside the job, and then counts as a script.
 ---@param own audience.Process
 ---@param shell audience.Process
 ---@return boolean
 local function was_started_by(own, shell)
-  if has_run_programs and shell.name ~= "zsh" then
+  if has_run_programs then
     return false
   elseif not SHELLS[shell.name] then
     return true

@@ -282,6 +282,12 @@ describe("the question about a side effect", function()
 				undo()
 			end
 
+			sh:ok("ln -s $(command -v bash) zsh") -- veena knows a shell by its name.
+			terminal:line("./zsh --rcfile rc")
+			start("bash -c 'ls; " .. change .. "'")
+			assert.matches("moves 6 replicas", finish(0))
+			undo()
+
 			start("veena")
 			for _, line in ipairs { change, 'members.label("b1", "retired=yes")',
 				'topic"t":alter{ labels = { tier = "cold" } }' } do

@@ -19,6 +19,8 @@ local model = {}
 
 -- The collector does not see the memory and the file of a cluster, so it would let hundreds of old ones pile up.
 local CLUSTER_KIB = 1024
+-- The database cannot reuse a page within one step, so a whole plan in one step would take hundreds of megabytes.
+local STEP_ITEMS = 500
 
 ---@param plan veena.KafkaPlan with the simulation's result
 ---@param cluster table as `plan:describe()` described it; the model changes it in place
@@ -97,7 +99,13 @@ local function list_steps(self, view)
       self.counts[name] = count
     end
   end
-  return { raises, assignments, reductions }
+  local steps = { raises }
+  for first = 1, #assignments, STEP_ITEMS do
+    local last = math.min(first + STEP_ITEMS - 1, #assignments)
+    table.insert(steps, table.move(assignments, first, last, 1, {}))
+  end
+  table.insert(steps, reductions)
+  return steps
 end
 
 ---Returns the cluster with that layout. It is valid until the next call. A broker that has joined cannot leave again.

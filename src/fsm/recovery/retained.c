@@ -21,16 +21,29 @@
 #define QUEUE_HEADER (QUEUE.len + sizeof(uint64_t))
 #define EXPIRED_PER_ENTRY_MAX 256 /* Bounds the time that applying one entry takes. */
 
+/* The names are short, because a deletion must still free space on a low disk. */
+static const struct field retained_partition_fields[] = {
+	FIELD(STR, held_partition, leader, "l", 0),
+	FIELD(U64, held_partition, epoch, "e", FIELD_OMITEMPTY),
+	FIELD(STR_LIST, held_partition, in_sync, "s", FIELD_OMITEMPTY),
+	FIELD(BOOL, held_partition, pinned, "p", FIELD_OMITEMPTY),
+	FIELD(STR, held_partition, late_member, "m", FIELD_OMITEMPTY),
+	FIELD(BOOL, held_partition, is_chosen, "c", FIELD_OMITEMPTY),
+	FIELD(STR_LIST, held_partition, replicas, "r", FIELD_OMITEMPTY),
+};
+static const struct record_type retained_partition_type =
+    RECORD_TYPE("retained partition", held_partition, retained_partition_fields);
+
 static const struct field retained_fields[] = {
-	FIELD(U64, retained_topic, version, "version", 0),
-	FIELD(U64, retained_topic, index, "index", 0),
-	FIELD(I64, retained_topic, retention_ms, "retention_ms", 0),
-	FIELD(I64, retained_topic, visibility_timeout_ms, "visibility_timeout_ms", 0),
-	FIELD(I64, retained_topic, max_in_flight_per_partition, "max_in_flight_per_partition", 0),
-	FIELD(I64, retained_topic, max_acked_ahead_per_partition, "max_acked_ahead_per_partition", 0),
-	FIELD(I64, retained_topic, created_at, "created_at", 0),
-	FIELD_SUB(RECORD, retained_topic, options, "options", 0, topic_extra),
-	FIELD_SUB(RECORD_LIST, retained_topic, partitions, "partitions", 0, held_partition),
+	FIELD(U64, retained_topic, version, "v", 0),
+	FIELD(U64, retained_topic, index, "i", 0),
+	FIELD(I64, retained_topic, retention_ms, "r", FIELD_OMITEMPTY),
+	FIELD(I64, retained_topic, visibility_timeout_ms, "t", FIELD_OMITEMPTY),
+	FIELD(I64, retained_topic, max_in_flight_per_partition, "f", FIELD_OMITEMPTY),
+	FIELD(I64, retained_topic, max_acked_ahead_per_partition, "a", FIELD_OMITEMPTY),
+	FIELD(I64, retained_topic, created_at, "c", 0),
+	FIELD_SUB(RECORD, retained_topic, options, "o", 0, topic_extra),
+	FIELD_SUB(RECORD_LIST, retained_topic, partitions, "p", 0, retained_partition),
 };
 static const struct record_type retained_type = RECORD_TYPE("retained topic", retained_topic, retained_fields);
 

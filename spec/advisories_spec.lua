@@ -1,7 +1,8 @@
 -- Trials warn of three common mistakes. Those warnings are advisory, and no policy that we ship gets one.
 
+local veena = require "veena.spec" -- It provides the next one.
+
 local advice = require "veena.spec.advice"
-local veena = require "veena.spec"
 
 local function policy(source, lib)
   return veena.policy{ source = "--!veena 2\n" .. source, name = "p.lua", lib = lib }

@@ -119,7 +119,7 @@ row("POST", "/n1/decommission", nil, 409, "below_min_voters", {
 	'"reasons":[{"code":"below_min_voters","message":"2 voters' })
 row("POST", "/n1/decommission?dry_run=true", nil, 200, nil, { '"would":false', '"voter":true' })
 row("DELETE", "/@none/decommission", nil, 404, "member_not_found")
-row("DELETE", "/@b1/decommission?dry_run=true", nil, 400, "bad_parameter")
+row("DELETE", "/@b1/decommission?dry_run=true", nil, 200, nil, { '"dry_run":true,"would":true' })
 row("DELETE", "/@b1/decommission", nil, 204) -- nothing to take back is no fault
 row("POST", "/@none/forget", nil, 404, "member_not_found")
 row("POST", "/@b1/forget", nil, 404, "member_not_found")

@@ -39,7 +39,8 @@ describe("topics alter", function()
 		local _, sh = begin(c, 3)
 		local warning = "warning: 4 replicas need as many members, but only 3 can take a replica now"
 		sh:ok("veena topics create t --replicas 2")
-		assert.equal("altering topic t would succeed\n", sh:ok("veena topics alter t --replicas 3 --dry-run"))
+		assert.equal("veena: warning: this change copies data to new replicas, 3 in all\naltering topic t would succeed\n",
+			sh:ok("veena topics alter t --replicas 3 --dry-run"))
 		sh:ok("veena topics alter t --replicas 4 --dry-run", warning)
 		sh:ok("veena topics alter t --replicas 4", warning)
 		sh:ok("veena topics alter t --min-in-sync 4", "min_in_sync stays 1")

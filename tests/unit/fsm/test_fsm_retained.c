@@ -123,7 +123,7 @@ static void test_the_oldest_records_are_dropped_first(void **state)
 	char name[16];
 	unsigned count = 0;
 	do {
-		assert_true(count < 200);
+		assert_true(count <= RETAINED_BYTES_MAX / (8 * FSM_PARTITIONS_MAX)); /* 8 bytes at least for each */
 		snprintf(name, sizeof(name), "t%u", count++);
 		assert_int_equal(do_create(r, name, ID, FSM_PARTITIONS_MAX), 0);
 		assert_int_equal(do_delete(r, name, ID), 0);

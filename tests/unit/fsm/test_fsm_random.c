@@ -25,6 +25,19 @@ static uint64_t roll(struct dice *d, uint64_t n)
 	return rand_below(&d->r, n);
 }
 
+/* Chance seldom leaves a broker that is dead and holds nothing, so this removal brings its own. */
+static void add_dead_removal(struct entry_builder *b)
+{
+	const struct str id = STR_LIT("gone");
+	const struct cmd_member_register m = { .id = id,
+		                               .addr = STR_LIT("h:1"),
+		                               .session = STR_LIT("cccccccccccccccc") };
+	entry_builder_add(b, CMD_BROKER_REGISTER,
+	                  &(struct cmd_broker_register){ .member = &m, .features = BROKER_PROTOCOL_3, .lease_ms = 1 });
+	entry_builder_add(b, CMD_MEMBER_DEAD, &(struct cmd_name){ id });
+	entry_builder_add(b, CMD_MEMBER_REMOVE_DEAD, &(struct cmd_member_remove_dead){ .id = id, .at = 1 });
+}
+
 /* Fits the state of `r`, mostly. */
 static struct entry random_entry(struct dice *d, struct rig *r)
 {
@@ -35,7 +48,10 @@ static struct entry random_entry(struct dice *d, struct rig *r)
 	d->commands.txn = rig_read(r);
 	unsigned type = dice_type(&d->commands);
 	for (uint64_t n = roll(d, 4) ? 1 : 1 + roll(d, 4); n > 0; n--) {
-		dice_add(&d->commands, type, &b);
+		if (type == CMD_MEMBER_REMOVE_DEAD && roll(d, 2))
+			add_dead_removal(&b);
+		else
+			dice_add(&d->commands, type, &b);
 		if (roll(d, 2)) /* else another one of the same: placements share what they write */
 			type = dice_type(&d->commands);
 	}

@@ -38,7 +38,7 @@ end
 
 -- Four topics have most of the bytes. A fifth of the others are empty, and the rest range from bytes to gigabytes.
 function inputs.uneven_fleet(brokers, small_topics)
-	math.randomseed(2) -- On most such fleets, 0.6.0 ends in hundreds of nearly empty passes. That of seed 1 is easy.
+	math.randomseed(2) -- On most such fleets, 0.6.0 ends in many nearly empty passes. That of seed 1 is easy.
 	local topics = table.move(LARGE_TOPICS, 1, #LARGE_TOPICS, 1, {})
 	for _ = 1, small_topics do
 		local bytes = math.min(log_normal(14, 3), 1e11)

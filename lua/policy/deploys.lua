@@ -3,6 +3,7 @@
 -- A script that deploys several KIND=FILE pairs rolls a deploy back with one `policy rollback` for each kind. An
 -- unchanged policy gets no version, so the versions of the changed ones list it in `unchanged_kinds`.
 
+local maps = require "veena.spec.maps"
 local stored = require "veena.policy.stored"
 
 local deploys = {}
@@ -36,11 +37,7 @@ end
 -- An undo of an undo brings the deploy back, so the two cancel out.
 ---@param undone table<integer, integer> changed in place
 local function drop_undone_undos(undone)
-  local numbers = {}
-  for number in pairs(undone) do
-    table.insert(numbers, number)
-  end
-  table.sort(numbers)
+  local numbers = maps.sorted_keys(undone)
   for i = #numbers, 1, -1 do
     local target = undone[numbers[i]]
     if target and undone[target] then
@@ -96,10 +93,7 @@ end
 function deploys.find_unchanged(c, kind, versions)
   local is_deploy, undone = read_other_kinds(c, kind)
   drop_undone_undos(undone)
-  local numbers = {}
-  for number in pairs(is_deploy) do
-    table.insert(numbers, number)
-  end
+  local numbers = maps.sorted_keys(is_deploy)
   for number in pairs(undone) do
     if not (is_deploy[number] or stored.find(versions, number)) then
       table.insert(numbers, number)

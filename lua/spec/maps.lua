@@ -2,8 +2,9 @@
 
 local maps = {}
 
----@param map table<string, any>
----@return string[]
+---@generic K
+---@param map table<K, any>
+---@return K[]
 function maps.sorted_keys(map)
   local keys = {}
   for key in pairs(map) do

@@ -286,7 +286,6 @@ struct fsm_time {
 struct fsm_times {
 	_Atomic uint64_t steady_base; /* steady time minus this process's monotonic time */
 	pthread_mutex_t lock;
-	uint64_t step_ms;
 	size_t count;
 	struct fsm_time items[FSM_TIMES_MAX];
 };

@@ -1,32 +1,53 @@
-/* When an index was applied, as the leader's clock had it: what "since when" is answered from. In memory, from the end
- * of the log that a start loads: a stamp at most every `step_ms`, and when there is no room the step doubles, so that
- * what is old is known less exactly and not forgotten. An index without a stamp of its own came less than a step behind
- * the one before it. */
+/* Map an index to the leader's time at which it was applied, for the `since` of alarms and explanations.
+ *
+ * The table is in memory, and begins with the end of the log that a start loads. It gets a stamp at most every STEP_MS,
+ * and an index without a stamp has the time of the one before it. A full table is thinned by age, so old times become
+ * less exact, but recent ones stay exact however long the server has run. */
 #include "fsm/fsm_internal.h"
 
 #include "base/clock.h"
 
 #define STEP_MS 250
+#define AGE_DIVISOR 32                    /* Thinning makes a time early by at most this fraction of its age, */
+#define SPAN_DIVISOR 1500                 /* and by at most this fraction of the time that the table covers. */
 #define KEY_CLOCK STR_LIT("clock_offset") /* in x_state: u64, little-endian */
+
+/* Drops each stamp whose neighbours are close enough to each other, so repeated thinning adds up to no larger error.
+ * The limit by span keeps at most 3,000 stamps. The limit by age adds 45 for each doubling of the span, and fewer than
+ * 1,000 in ten years. */
+static void thin_by_age(struct fsm_times *t)
+{
+	const struct fsm_time newest = t->items[t->count - 1];
+	const uint64_t gap_max_ms = (newest.time_ms - t->items[0].time_ms) / SPAN_DIVISOR;
+	size_t kept = 1;
+	for (size_t i = 1; i + 1 < t->count; i++) {
+		const uint64_t next_ms = t->items[i + 1].time_ms;
+		const uint64_t gap_ms = next_ms - t->items[kept - 1].time_ms;
+		if (gap_ms > (newest.time_ms - next_ms) / AGE_DIVISOR || gap_ms > gap_max_ms)
+			t->items[kept++] = t->items[i];
+	}
+	t->items[kept++] = newest;
+	t->count = kept;
+}
+
+static void add_stamp(struct fsm_times *t, struct fsm_time stamp)
+{
+	if (t->count == FSM_TIMES_MAX)
+		thin_by_age(t);
+	if (t->count == FSM_TIMES_MAX)
+		t->count--; /* Only stamps that span centuries leave nothing to thin. */
+	t->items[t->count++] = stamp;
+}
 
 void times_note(struct fsm_times *t, raft_index index, uint64_t time_ms)
 {
+	if (time_ms == 0)
+		return;
 	pthread_mutex_lock(&t->lock);
-	if (t->step_ms == 0)
-		t->step_ms = STEP_MS;
-	while (time_ms && t->count > 0 && t->items[t->count - 1].time_ms > time_ms)
+	while (t->count > 0 && t->items[t->count - 1].time_ms > time_ms)
 		t->count--; /* the clock was ahead and has been corrected */
-	while (t->count == FSM_TIMES_MAX) {
-		size_t kept = 1;
-		t->step_ms *= 2;
-		for (size_t i = 1; i < t->count; i++) {
-			if (t->items[i].time_ms >= t->items[kept - 1].time_ms + t->step_ms)
-				t->items[kept++] = t->items[i];
-		}
-		t->count = kept;
-	}
-	if (time_ms && (t->count == 0 || time_ms >= t->items[t->count - 1].time_ms + t->step_ms))
-		t->items[t->count++] = (struct fsm_time){ index, time_ms };
+	if (t->count == 0 || time_ms - t->items[t->count - 1].time_ms >= STEP_MS)
+		add_stamp(t, (struct fsm_time){ index, time_ms });
 	pthread_mutex_unlock(&t->lock);
 }
 

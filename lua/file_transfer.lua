@@ -41,6 +41,16 @@ local function close_all(...)
   end
 end
 
+-- libuv counts a timeout from the time that it cached in its last turn. A blocking call since then, such as a DNS
+-- lookup or a slow read or write of the file, would use the timeout up.
+---@param timer any
+---@param timeout_ms integer
+---@param on_timeout function
+local function start_timer(timer, timeout_ms, on_timeout)
+  uv.update_time()
+  timer:start(timeout_ms, 0, on_timeout)
+end
+
 -- Returns a guard for one transfer. While it is open, a peer that disconnects causes an error instead of SIGPIPE.
 -- Closing it releases every handle, because luv crashes at exit on one that has not finished closing.
 local function begin()
@@ -63,7 +73,7 @@ end
 
 -- Runs the event loop until `is_ready` returns true. Raises if the connection fails or the time runs out first.
 local function await(link, timeout_ms, is_ready)
-  link.timer:start(timeout_ms, 0, function() link.problem = link.problem or "timed out" end)
+  start_timer(link.timer, timeout_ms, function() link.problem = link.problem or "timed out" end)
   while not is_ready() do
     must(not link.problem, link.problem)
     uv.run("once")
@@ -181,9 +191,6 @@ local function serve(context, tcp, open_sink, on_end)
     if wire ~= "" then
       tcp:write(wire)
     end
-    if is_open then
-      timer:start(IDLE_MS, 0, function() finish("timed out") end)
-    end
     if consume(incoming, plain, open_sink) then
       local sink = incoming.sink
       incoming.sink = nil
@@ -191,9 +198,11 @@ local function serve(context, tcp, open_sink, on_end)
       tcp:read_stop()
       timer:stop()
       tcp:write(select(2, must(session:step("", DONE))), function() finish(nil) end)
+    elseif is_open then
+      start_timer(timer, IDLE_MS, function() finish("timed out") end)
     end
   end
-  timer:start(CONNECT_MS, 0, function() finish("timed out") end)
+  start_timer(timer, CONNECT_MS, function() finish("timed out") end)
   tcp:read_start(function(problem, bytes)
     if not bytes then
       return finish(problem or "the sender has closed the connection")

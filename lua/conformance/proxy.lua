@@ -37,6 +37,7 @@ end
 
 local function after(ms, fn)
   local timer = uv.new_timer()
+  uv.update_time() -- libuv's cached time stands still while a callback runs.
   timer:start(ms, 0, function()
     timer:close()
     fn()

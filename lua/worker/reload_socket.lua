@@ -84,6 +84,7 @@ function reload_socket.call(pid, on_restarted)
       :format(pid)
   end
   local pipe, timer, result = uv.new_pipe(), uv.new_timer(), nil
+  uv.update_time() -- The connection above can block, and libuv's cached time stands still meanwhile.
   timer:start(GREETING_MS, 0, function() result = { failure = "the worker does not respond" } end)
   assert(pipe:open(descriptor))
   channel.open(pipe, function(message)

@@ -59,6 +59,20 @@ describe("a backup transfer", function()
 		silent:close()
 	end)
 
+	harness.case("succeeds after a lookup that outlasts the timeout of the connection #extended", NO_SERVER, function(c)
+		local sh = shell(c)
+		local port = proc.free_ports(1)[1]
+		issue(c, sh, "tls")
+		sh:write("sent", "bytes")
+		sh:write("resolver", "hang")
+		c:spawn{ os.getenv("VEENA") or "build/veena", "ship", "receive", c.dir .. "/received", tostring(port),
+			"--tls-dir", c.dir .. "/tls", out = c.dir .. "/receiver.log" }
+		harness.eventually(30000, "it listens", function() return socket.connect("127.0.0.1", port) end):close()
+		sh:ok(("(sleep 6; echo up >next; mv next resolver) & LD_PRELOAD=$OLDPWD/%s TEST_RESOLVER=resolver "
+			.. "veena ship send sent localhost %d --tls-dir tls"):format(package.searchpath("resolver", package.cpath), port))
+		sh:ok("cmp sent received")
+	end)
+
 	harness.case("is rehearsed with the name and the certificates that it will need", NO_SERVER, function(c)
 		local sh = shell(c)
 		issue(c, sh, "tls")

@@ -36,6 +36,7 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	set -e; for unit in veenad@.service veena-redis@.service veena-worker@.service; do \
 		sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|g) \
 		contrib/systemd/$$unit >$(TO)/lib/systemd/system/$$unit; done
+	install -m 644 contrib/systemd/veena-servers.target $(TO)/lib/systemd/system
 	$(LUA) contrib/install-manual.lua $(TO)/share/doc/veena README.md $$(find docs -name '*.md')
 	sed -i 's,(\.\./docs/,(../../doc/veena/docs/,g' $(TO)/share/veena/policies/README.md
 	sed -i 's,(\.\./\.\./docs/,(../../../doc/veena/docs/,g' $(TO)/share/veena/policies/engine/README.md

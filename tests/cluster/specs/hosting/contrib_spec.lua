@@ -54,6 +54,7 @@ describe("contrib", function()
 				["bin/veenad"] = 755, ["bin/veena"] = 755, ["share/doc/veena/three-nodes"] = 755,
 				["share/man/man1/veena.1"] = 644, ["share/man/man8/veenad.8"] = 644, ["lib/lua/5.4/veena/spec.so"] = 644,
 				["lib/systemd/system/veenad@.service"] = 644, ["lib/sysusers.d/veena.conf"] = 644,
+				["lib/systemd/system/veena-servers.target"] = 644,
 				["lib/tmpfiles.d/veena.conf"] = 644, ["share/veena/policies/placement.lua"] = 644,
 				["share/bash-completion/completions/veena"] = 644, ["share/zsh/site-functions/_veena"] = 644,
 			} do
@@ -68,6 +69,10 @@ describe("contrib", function()
 			-- Where it is missing it finds nothing. A line with a number is about a setting, others about this machine.
 			out = run("systemd-analyze verify --man=no " .. unit)
 			assert(not out:find("veenad@.service:%d"), out)
+			assert.matches("\nWants=veena-servers.target\nBefore=veena-servers.target\n", read(unit), 1, true)
+			for path in run(("ls %s/usr/lib/systemd/system/veena-*.service"):format(dir)):gmatch("[^\n]+") do
+				assert.matches("\nAfter=veena-servers.target\n", read(path), 1, true)
+			end
 			for _, command in ipairs { "--version", "help", "policy test ../share/veena/contrib/policies/quiet" } do
 				-- Nothing of the tree that is tested may help.
 				out, done = run(("cd %s/usr/bin && env -u LUA_PATH -u LUA_CPATH ./veena %s"):format(dir, command))

@@ -31,7 +31,7 @@ end
 
 local function start_haproxy(c, config)
 	local path = redis.write_file(c, "haproxy.cfg", config)
-	c:spawn{ "/bin/sh", "-c", 'PATH="$PATH:/usr/sbin" exec haproxy -db -f ' .. path, out = c.dir .. "/haproxy.log" }
+	return c:spawn{ "/bin/sh", "-c", 'PATH="$PATH:/usr/sbin" exec haproxy -db -f ' .. path, out = c.dir .. "/haproxy.log" }
 end
 
 -- Returns a function that lists Prometheus's active targets.
@@ -211,12 +211,26 @@ describe("the guide's recipe #extended", function()
 			hosts = hosts + 1
 			agent.host, agent.ports, agent.flags = ("127.0.%d.1"):format(hosts), port .. "-" .. port, { "--redis-users", users }
 		end)
-		start_haproxy(c, recipe("Put HAProxy in front of Redis",
-			{ [" 10.0."] = " 127.0.", [":6379"] = ":" .. port, [":6380"] = ":" .. front }))
+		local config = recipe("Put HAProxy in front of Redis",
+			{ [" 10.0."] = " 127.0.", [":6379"] = ":" .. port, [":6380"] = ":" .. front })
+		local first = start_haproxy(c, config)
 		local function write(value)
 			eventually(30000, "a write succeeds", function() return redis.call(front, { "SET", "key", value }) == "OK" end)
 		end
 		write("before")
+
+		-- A new process begins with every server up, as after a reload. Each connection would go to the next one.
+		proc.kill(first, proc.SIGKILL)
+		proc.wait(first, 30000)
+		start_haproxy(c, config)
+		for _ = 1, 3 do
+			local tcp = eventually(30000, "the proxy listens", function() return socket.connect("127.0.0.1", front) end)
+			tcp:settimeout(30)
+			tcp:send("SET key before\r\n")
+			assert.not_matches("READONLY", tcp:receive() or "")
+			tcp:close()
+		end
+
 		eventually(30000, "the write is confirmed", function()
 			return select(3, redis.call(front, { "SET", "key", "before" }, { "INCR", "__veena__" }, { "WAIT", 1, 500 })) == 1
 		end)

@@ -3,6 +3,7 @@
  * All but hold return the report of a survey. They propose as much of its plan as fits into one entry, and set `more`
  * if the client must repeat the request. */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/fault.h"
 #include "service/recovery/survey.h"
@@ -29,10 +30,28 @@ struct recovery_write {
 	struct survey survey;
 };
 
+/* A restore ends all sessions, so a running broker looks like a dead one until it has reported. The command waits for
+ * that, but the route must not. */
+static void put_release_warning(struct json_writer *w, const struct survey *s)
+{
+	char text[320];
+
+	if (s->rq->op != SVC_RECOVERY_RELEASE || s->resumed == 0 || s->waiting.count == 0)
+		return;
+	(void)snprintf(text, sizeof(text),
+	               "%" PRIu64
+	               " member(s) have not reported; if one of them has a newer log, that log diverges from "
+	               "the resumed partition; before a release, poll GET /v1/recovery until waiting_for lists only "
+	               "brokers that are down",
+	               s->waiting.count);
+	json_field_cstr(w, "warning", text);
+}
+
 static void put_report(struct json_writer *w, const struct survey *s)
 {
 	json_begin_object(w);
 	svc_survey_put_fields(w, s);
+	put_release_warning(w, s);
 	json_end_object(w);
 }
 

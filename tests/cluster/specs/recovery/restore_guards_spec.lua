@@ -214,6 +214,21 @@ describe("a release while a broker has not reported", function()
 		assert.not_matches("waiting up to", site.sh:ok("veena --yes recovery release", "0 still held"))
 	end)
 
+	harness.case("warns in the route's response while a member has not reported", ALONE, function(c)
+		local site = begin(c, "b1", "b2")
+		local early = site:create("early", 1, 2)
+		site:restore()
+		local function post(query)
+			return site.node:post("/v1/recovery/release" .. query, { topic = "early" }, 200).json
+		end
+		assert.matches("^2 member.* have not reported", post("?dry_run=true").intents[1].warning)
+		site:report(early.owner_id, { log(early, 0, 5, early.leader_epoch) })
+		local response = post("")
+		assert.equal(1, response.resumed)
+		assert.matches("^1 member.* have not reported", response.warning)
+		assert.is_nil(post("").warning)
+	end)
+
 	harness.case("does not hold up the drain of the partitions that have resumed", ALONE, function(c)
 		local site = release(c)
 		site:report("b3", {})

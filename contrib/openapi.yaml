@@ -5655,6 +5655,7 @@ components:
       type: object
       properties:
         servers: { type: array, items: { type: string } }
+        accepts_checking: { type: boolean }
         accepts_restarting: { type: boolean }
         accepts_states: { type: boolean }
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }
@@ -6082,6 +6083,7 @@ components:
         setting_count: { type: integer, format: int64, minimum: 0 }
         settings: { type: array, items: { $ref: "#/components/schemas/guessed_setting" } }
         waiting_for: { type: array, items: { type: string } }
+        warning: { type: string }
         was_deleted: { type: boolean }
         witnesses: { type: array, items: { $ref: "#/components/schemas/witness" } }
         would_start_empty: { type: integer, format: int64, minimum: 0 }
@@ -6872,7 +6874,7 @@ components:
         partition: { type: integer, format: int64, minimum: 0 }
         port: { type: integer, format: int64, minimum: 0 }
         release: { type: boolean }
-        state: { type: string, enum: [running, starting, failed] }
+        state: { type: string, enum: [running, starting, failed, checking] }
         token: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
         topic_id: { type: string }
@@ -6885,7 +6887,7 @@ components:
         error: { type: string }
         partition: { type: integer, format: int64, minimum: 0 }
         port: { type: integer, format: int64, maximum: 65535, minimum: 0 }
-        state: { type: string, enum: [starting, restarting, running, failed] }
+        state: { type: string, enum: [starting, restarting, checking, running, failed] }
         token: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
       required: [topic, partition, token, state]
@@ -7696,6 +7698,7 @@ components:
       type: object
       properties:
         servers: { type: array, items: { type: string } }
+        accepts_checking: { type: boolean }
         accepts_restarting: { type: boolean }
         accepts_states: { type: boolean }
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }

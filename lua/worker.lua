@@ -5,6 +5,7 @@ local api = require "veena.member.api"
 local client = require "veena.client"
 local commands = require "veena.worker.commands"
 local descriptors = require "veena.member.descriptors"
+local directory = require "veena.worker.directory"
 local http = require "veena.http"
 local load = require "veena.worker.load"
 local loop = require "veena.member.loop"
@@ -43,6 +44,7 @@ local DELETE_S = 3
 ---@field lease_s number
 ---@field accepts_states boolean? Servers before 0.5.0 reject them.
 ---@field accepts_restarting boolean? Servers before 0.6.0 reject that state.
+---@field accepts_checking boolean? Servers before 0.7.0 reject that state.
 ---@field is_ready boolean? as veena has decided
 ---@field unready_reason string?
 ---@field is_told boolean? veena knows that the worker is leaving
@@ -96,7 +98,7 @@ local function heartbeat(s)
     end
   end
   local sent, is_leaving = loop.now(), signals > 0
-  local released, states = shards.report(s.accepts_restarting)
+  local released, states = shards.report(s.accepts_restarting, s.accepts_checking)
   local body = { version = s.version, shards_digest = s.shards_digest, released = released,
     leaving = is_leaving or nil }
   if s.accepts_states then
@@ -135,6 +137,7 @@ local function heartbeat(s)
     end
     s.accepts_states, s.is_ready, s.unready_reason = response.accepts_states, response.ready, response.unready_reason
     s.accepts_restarting = response.accepts_restarting
+    s.accepts_checking = response.accepts_checking
     shards.update(s.grants)
     commands.set_lease(sent + s.lease_s, s.lease_s)
     return sent + s.heartbeat_s
@@ -147,6 +150,8 @@ local function why_unready()
     return "it is leaving"
   elseif not session or not commands.has_lease() then
     return "it has no lease"
+  elseif not session.accepts_checking and shards.lack_live_pass() then
+    return "none of its shards has passed its live check"
   elseif not session.accepts_states then
     return not shards.seem_ready() and "none of its shards has run" or nil
   elseif not session.is_ready then
@@ -273,6 +278,7 @@ end
 -- Runs the worker until SIGTERM, SIGINT or SIGHUP, and ends the process.
 ---@param options worker.Options
 function worker.run(options)
+  directory.remember_link()
   set_up_process()
   handle_signals()
   commands.configure(options.argv, options.grace_s)

@@ -15,6 +15,8 @@ local CHECKS_PER_LEASE = 40
 ---@field argv string[]? by default, the worker's command
 ---@field env table<string, string> added to the worker's environment
 ---@field prefix string for each line of its output
+---@field captures_output boolean? its output is not forwarded, and the end of it becomes the command's `output`
+---@field directory string? by default, the worker's
 ---@field lease "leased"|"unleased" which of the deadlines applies
 ---@field first_signal worker.Signal? how a stop begins; by default "term_group"
 
@@ -30,6 +32,7 @@ local CHECKS_PER_LEASE = 40
 ---@field has_ended boolean? all its descendants have exited too
 ---@field failure string? how it ended without being asked to
 ---@field code integer? its exit status in that case
+---@field output string? with `captures_output`, once it has ended
 ---@field usage worker.Usage? the last measurement
 ---@field measured_at number?
 ---@field changed member.Signal notified when one of these fields changes
@@ -82,6 +85,7 @@ local function receive(message)
     command.usage, command.measured_at = message.usage, message.at
   elseif message.event == "ended" then
     command.code = message.code
+    command.output = message.output
     finish(command, message.failure)
   end
   command.changed:notify()
@@ -163,7 +167,8 @@ function commands.start(launch, changed)
   local command = { id = last_id, launch = launch, changed = changed, supervisor = supervisor or start_supervisor() }
   running[command.id] = command
   command.supervisor.send{ start = { id = command.id, argv = launch.argv, env = launch.env, prefix = launch.prefix,
-    lease = launch.lease, first_signal = launch.first_signal } }
+    lease = launch.lease, first_signal = launch.first_signal, captures_output = launch.captures_output,
+    directory = launch.directory } }
   return command
 end
 

@@ -1,6 +1,7 @@
--- What a shard's command is started with: its port, its variables and the prefix of its output.
+-- What a shard's command is started with: its port, its variables, its directory and the prefix of its output.
 
 local checks = require "veena.worker.checks"
+local directory = require "veena.worker.directory"
 
 local PORT_MAX = 65535
 
@@ -46,6 +47,7 @@ function launch.describe(options, grant, port)
     prefix = options.has_prefix and ("%s/%d: "):format(grant.topic, grant.partition) or "",
     lease = grant.write_without_lease and "unleased" or "leased",
     first_signal = options.first_signal,
+    directory = directory.current,
   }
 end
 

@@ -2,6 +2,7 @@
 
 local api = require "veena.member.api"
 local commands = require "veena.worker.commands"
+local directory = require "veena.worker.directory"
 local loop = require "veena.member.loop"
 local reload_socket = require "veena.worker.reload_socket"
 local shards = require "veena.worker.shards"
@@ -49,9 +50,10 @@ local function find_obstacle(begun)
   end
 end
 
--- Whether the new command runs, and veena knows that.
+-- Whether the new command runs and has passed its live check, and veena knows that.
 local function is_restarted(shard)
-  return new_result(shard) ~= nil and shard.state == "running" and (shard.grant.state or "running") == "running"
+  local is_live = new_result(shard) ~= nil and shard.state == "running" and not shard.is_checking
+  return is_live and (shard.grant.state or "running") == "running"
 end
 
 -- Restarts the last shard of the list. A shard that moves away meanwhile needs no restart.
@@ -100,6 +102,25 @@ local function restart_all(tell)
   return find_obstacle(begun)
 end
 
+-- After a failure, later starts use the previous release again, so that the bad one spreads no further.
+---@param tell fun(message: table)
+---@return string? failure
+local function switch_release(tell)
+  local previous = directory.current
+  local problem = directory.follow_link()
+  if problem then
+    return problem .. "; no shard was restarted"
+  elseif directory.current ~= previous then
+    api.log("commands now start in %s", directory.current)
+  end
+  local failure = restart_all(tell)
+  if failure and directory.current ~= previous then
+    api.log("commands start in %s again", previous or "the worker's own directory")
+    directory.current = previous
+  end
+  return failure
+end
+
 -- The task that carries out the requests.
 function reload.run()
   if descriptor then
@@ -122,7 +143,7 @@ function reload.run()
         send(message)
       end
     end
-    local failure = restart_all(tell)
+    local failure = switch_release(tell)
     api.log("%s", failure and "the reload has stopped: " .. failure or "reloaded")
     tell{ is_done = true, failure = failure }
   end

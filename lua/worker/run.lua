@@ -1,5 +1,6 @@
 -- One run of a command, in the supervisor: its reaper (see src/cli/reaper.h), its pipes, and the signals to it.
 
+local capture = require "veena.worker.capture"
 local channel = require "veena.worker.channel"
 local output = require "veena.worker.output"
 local process = require "veena.process"
@@ -18,6 +19,7 @@ local uv = require "luv"
 ---@field signal worker.Signal? the last one that it was sent
 ---@field signalled_at number? when it was sent the first one
 ---@field on_usage fun(usage: worker.Usage) receives the result of `run.measure`
+---@field finish_capture (fun(): string?)? with `captures_output`, once it is spawned
 ---@field failure string? how it ended without being asked to
 ---@field code integer? its exit status in that case
 
@@ -87,8 +89,12 @@ function run.spawn(r, changed)
     return problem
   end
   local out, err, events, tie = table.unpack(pipes)
-  r.reaper, problem =
-    process.start_reaper(r.argv, environment(r.env), out.write, err.write, events.write, tie.read, tie.write)
+  local stderr = err.write
+  if r.captures_output then
+    stderr = out.write -- One pipe keeps the lines in their order.
+  end
+  r.reaper, problem = process.start_reaper(r.argv, environment(r.env), out.write, stderr, events.write, tie.read,
+    tie.write, r.directory)
   if not r.reaper then
     for _, each in ipairs(pipes) do
       close_pipe(each)
@@ -99,8 +105,13 @@ function run.spawn(r, changed)
   for _, each in ipairs{ out, err, events } do
     uv.fs_close(each.write)
   end
-  output.forward(out.read, 1, r.prefix)
-  output.forward(err.read, 2, r.prefix)
+  if r.captures_output then
+    r.finish_capture = capture.read(out.read)
+    uv.fs_close(err.read)
+  else
+    output.forward(out.read, 1, r.prefix)
+    output.forward(err.read, 2, r.prefix)
+  end
   local pipe = uv.new_pipe()
   assert(pipe:open(events.read))
   channel.open(pipe, function(event)

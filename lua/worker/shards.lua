@@ -22,7 +22,7 @@ local ITEMS_MAX = 4096 -- in each list of a heartbeat
 ---@field token integer
 ---@field release boolean
 ---@field write_without_lease boolean
----@field state worker.State? as veena knows it
+---@field state worker.State|"checking"? as veena knows it
 ---@field port integer?
 
 ---@class worker.Shard
@@ -34,6 +34,7 @@ local ITEMS_MAX = 4096 -- in each list of a heartbeat
 ---@field state worker.State under this token. It stays "failed" until a later attempt runs.
 ---@field failure string? the reason for "failed"
 ---@field is_reloading boolean? A reload has stopped its running command, and the next one does not run yet.
+---@field is_checking boolean? Its running command has not passed a live check yet.
 ---@field port integer?
 ---@field attempts integer failures under this token
 ---@field generation integer? `shards.generation` when the last attempt began
@@ -51,6 +52,7 @@ local by_name = {} ---@type table<string, worker.Shard>
 local backoffs = {} ---@type table<string, { delay_s: number, retry_at: number }>
 local is_leaving, is_stopping = false, false
 local has_run, has_failed = false, false -- any shard, since the worker started
+local has_passed = false -- any shard's live check, since the worker started
 local options ---@type worker.Options
 
 ---@param worker_options worker.Options
@@ -135,14 +137,29 @@ local function await_end(shard, command)
   end
 end
 
+-- A check can print a secret, so its output never becomes part of the failure that veena gets.
+---@param shard worker.Shard
+---@param output string?
+local function log_check_output(shard, output)
+  if output then
+    api.log("%s: the failed check's output: %s", shard.name, (output:gsub("%s*\n%s*", " | ")))
+  end
+end
+
 -- Waits until the command no longer counts as running, and stops it if it fails its live check.
 ---@return worker.Failure?
 local function watch(shard, command)
   api.log("%s: running", shard.name)
+  shard.is_checking = liveness.has_tests(options.liveness)
   set_state(shard, "running")
   commands.measure(command) -- The shard's load does not include the work of its start.
-  local reason = liveness.await(options.liveness, command, shard.port)
+  local reason, output = liveness.await(options.liveness, command, shard.port, function()
+    shard.is_checking = false
+    has_passed = true
+    announce()
+  end)
   if reason then
+    log_check_output(shard, output)
     local failure = { reason = reason, is_repeated = is_failing(shard) }
     api.log("%s: %s; stopping it", shard.name, reason)
     set_state(shard, "failed", reason) -- A command that hangs may use its whole grace period.
@@ -161,8 +178,10 @@ end
 -- Keeps the shard's state current until the command has ended.
 ---@return worker.Failure?
 local function follow(shard, command)
-  local timeout, failure = startup.await(options.startup, command, shard.port), nil
+  local timeout, output = startup.await(options.startup, command, shard.port)
+  local failure ---@type worker.Failure?
   if timeout then
+    log_check_output(shard, output)
     -- Further attempts here would keep the shard down for as long again.
     failure = { reason = timeout, is_repeated = is_failing(shard), is_final = true }
     commands.stop(command)
@@ -249,21 +268,34 @@ local function append(list, item)
   end
 end
 
+-- The state that a response should list for the shard.
+---@param shard worker.Shard
+---@param accepts_checking boolean? the servers know that state
+---@return worker.State|"checking"
+local function listed_state(shard, accepts_checking)
+  if accepts_checking and shard.state == "running" and shard.is_checking then
+    return "checking"
+  end
+  return shard.state
+end
+
 -- The fields of these names for the next heartbeat.
 ---@param accepts_restarting boolean? the servers know that state
+---@param accepts_checking boolean? the servers know that state
 ---@return table[]? released
 ---@return table[]? states those that differ from what veena knows
-function shards.report(accepts_restarting)
+function shards.report(accepts_restarting, accepts_checking)
   local released, states = {}, {}
   shards.has_news = false
   for _, shard in pairs(by_name) do
     local grant = shard.grant
+    local state = listed_state(shard, accepts_checking)
     if is_released(shard) then
       append(released, shard.released)
-    elseif grant and not grant.release and (grant.state ~= shard.state or grant.port ~= shard.port) then
+    elseif grant and not grant.release and (grant.state ~= state or grant.port ~= shard.port) then
       local is_restarting = accepts_restarting and shard.is_reloading and shard.state == "starting"
       append(states, { topic = grant.topic, partition = grant.partition, token = grant.token,
-        state = is_restarting and "restarting" or shard.state, error = shard.failure, port = shard.port })
+        state = is_restarting and "restarting" or state, error = shard.failure, port = shard.port })
     end
   end
   return released[1] and released, states[1] and states
@@ -298,6 +330,13 @@ end
 ---@return boolean
 function shards.seem_ready()
   return has_run or not has_failed and next(by_name) == nil
+end
+
+-- Whether a command has run, but none has passed its live check. Servers before 0.7.0 consider such a worker ready.
+---@return boolean
+function shards.lack_live_pass()
+  local is_spare = not has_failed and next(by_name) == nil
+  return liveness.has_tests(options.liveness) and has_run and not has_passed and not is_spare
 end
 
 -- Starts no further command. With `now`, it also stops those that veena has not asked for yet.

@@ -15,6 +15,7 @@ local CHECK_TIMEOUT_S = 10
 local startup = {}
 
 ---@return string? problem
+---@return string? output
 local function find_unmet(conditions, command, port)
   if conditions.host and not checks.is_listening(conditions.host, port) then
     return ("port %d of %s accepts no connection"):format(port, conditions.host)
@@ -28,6 +29,7 @@ end
 ---@param command worker.Command
 ---@param port integer?
 ---@return string? failure if it has taken too long
+---@return string? output that of the last check
 function startup.await(conditions, command, port)
   while not command.started_at and not command.is_stopping do
     command.changed:wait()
@@ -35,11 +37,12 @@ function startup.await(conditions, command, port)
   checks.sleep_until(command, loop.now() + conditions.after_s)
   local deadline = loop.now() + conditions.timeout_s
   while not command.is_stopping do
-    local problem = find_unmet(conditions, command, port)
+    local problem, output = find_unmet(conditions, command, port)
     if not problem or command.is_stopping then
       return nil
     elseif loop.now() >= deadline then
-      return ("the command was not ready after %g s: %s"):format(conditions.after_s + conditions.timeout_s, problem)
+      local limit_s = conditions.after_s + conditions.timeout_s
+      return ("the command was not ready after %g s: %s"):format(limit_s, problem), output
     end
     checks.sleep_until(command, loop.now() + (conditions.check and CHECK_INTERVAL_S or PORT_INTERVAL_S))
   end

@@ -37,7 +37,8 @@ local send ---@type fun(message: table)
 local function finish(r)
   run.close(r)
   runs[r.id] = nil
-  send{ id = r.id, event = "ended", failure = r.failure, code = r.code }
+  local captured = r.finish_capture and r.finish_capture()
+  send{ id = r.id, event = "ended", failure = r.failure, code = r.code, output = captured }
 end
 
 local function start(r, argv)

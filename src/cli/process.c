@@ -66,7 +66,8 @@ static char **check_strings(lua_State *L, int index)
 	return strings;
 }
 
-/* start_reaper(argv, env, stdout, stderr, events, tie_read, tie_write) -> pid, or nil and a message. See reaper.h. */
+/* start_reaper(argv, env, stdout, stderr, events, tie_read, tie_write, [directory]) -> pid, or nil and a message. See
+ * reaper.h. */
 static int process_start_reaper(lua_State *L)
 {
 	struct reaper_command command = { .out = (int)luaL_checkinteger(L, 3),
@@ -74,6 +75,7 @@ static int process_start_reaper(lua_State *L)
 		                          .events = (int)luaL_checkinteger(L, 5),
 		                          .tie = { (int)luaL_checkinteger(L, 6), (int)luaL_checkinteger(L, 7) } };
 
+	command.directory = luaL_optstring(L, 8, NULL);
 	command.argv = check_strings(L, 1);
 	command.env = check_strings(L, 2);
 	if (!command.argv[0])

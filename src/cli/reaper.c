@@ -55,6 +55,10 @@ static void exec_command(const struct reaper_command *c)
 		(void)signal(number, SIG_DFL);
 	sigemptyset(&none);
 	pthread_sigmask(SIG_SETMASK, &none, NULL);
+	if (c->directory && chdir(c->directory) != 0) {
+		dprintf(STDERR_FILENO, "cannot enter %s: %m\n", c->directory);
+		_exit(EXIT_CANNOT_RUN);
+	}
 	execvpe(c->argv[0], c->argv, c->env);
 }
 

@@ -15,7 +15,8 @@
 
 struct reaper_command {
 	char **argv, **env;
-	int out, err; /* the command's standard output and error */
+	const char *directory; /* NULL for the caller's */
+	int out, err;          /* the command's standard output and error */
 	int events;
 	/* A pipe. When the supervisor closes it or dies, the kernel kills the command's process group, even if the
 	 * reaper was killed too. */

@@ -54,6 +54,9 @@ enum shard_state shard_state_parse(struct str name); /* SHARD_STATE_COUNT if the
 /* A heartbeat's state for a start that the worker has planned, as in a reload. An entry has it as SHARD_STARTING with
  * this name as its `error`, which the formats before 6 ignore. */
 #define SHARD_RESTARTING "restarting"
+/* A heartbeat's state for a shard that runs, but has not passed its first live check. An entry has it as SHARD_RUNNING
+ * with this name as its `error`, which the formats before 7 ignore. */
+#define SHARD_CHECKING "checking"
 
 struct shard_status {
 	struct str topic;

@@ -35,7 +35,7 @@ return function(limits)
 		["worker_register.name"] = name(50),
 		["worker_heartbeat.released"] = { maxItems = 4096 },
 		["worker_heartbeat.states"] = { maxItems = 4096 },
-		["shard_status.state"] = { enum = { "starting", "restarting", "running", "failed" } },
+		["shard_status.state"] = { enum = { "starting", "restarting", "checking", "running", "failed" } },
 		["shard_status.port"] = { maximum = 65535 },
 		stateless = about("The partitions are shards that workers own; it cannot change later"),
 		["member_accusation.followers"] = { minItems = 1, maxItems = 1000 },

@@ -76,7 +76,7 @@ return {
 		refused?:refusal[]
 		resumed:uint more:bool all_deletions?:bool witnesses?:witness[] members_at_risk?:string[] adoptable?:uint
 		held_again?:uint would_start_empty?:uint settings?:guessed_setting[] setting_count?:uint
-		outdated?:uint was_deleted?:bool retained?:retained_topic[] ]],
+		outdated?:uint was_deleted?:bool retained?:retained_topic[] warning?]],
 	retained_topic = "topic_id members:string[] settings?:any{}",
 	guessed_setting = "topic setting value:uint reported?:uint replicas:uint is_adopted:bool from_record?:bool",
 	refusal = "member kind:(broker,worker) code message cluster_id?",
@@ -118,11 +118,11 @@ return {
 	registration = "member:member~ cluster_id +recovery_terms registration?:uint features?:string[] +session",
 	member_state = "status:(alive,dead) draining:bool placeable:bool +recovery_terms +session",
 	new_worker = "id session heartbeat_ms:uint lease_ms:uint accepts_states?:bool accepts_restarting?:bool "
-		.. "+server_addrs",
+		.. "accepts_checking?:bool +server_addrs",
 	shard = [[topic topic_id partition:uint count:uint token:uint release:bool write_without_lease:bool
-		state?:(running,starting,failed) port?:uint]],
+		state?:(running,starting,failed,checking) port?:uint]],
 	worker_state = [[version:uint heartbeat_ms:uint lease_ms:uint accepts_states?:bool accepts_restarting?:bool
-		+worker_readiness shards:shard[] shards_digest? shards_unchanged?:bool
+		accepts_checking?:bool +worker_readiness shards:shard[] shards_digest? shards_unchanged?:bool
 		+server_addrs]],
 	worker_changes = "version:uint",
 	loss = "unplaced?:uint moves_ended?:uint leaders_lost?:uint replicas_dropped?:uint",

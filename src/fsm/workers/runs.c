@@ -20,6 +20,7 @@ static const struct field run_fields[] = {
 	FIELD(BOOL, fsm_run, is_stalled, "stalled", 0),
 	FIELD(U64, fsm_run, confirmed_move, "confirmed_move", 0),
 	FIELD(U64, fsm_run, confirmed_ms, "confirmed_ms", 0),
+	FIELD(BOOL, fsm_run, is_checking, "checking", FIELD_OMITEMPTY),
 };
 static const struct record_type run_type = RECORD_TYPE("run", fsm_run, run_fields);
 
@@ -42,7 +43,7 @@ static int store_run(struct apply *a, struct str topic, uint32_t partition, cons
 {
 	uint8_t bytes[STORE_KEY_MAX];
 	const struct str key = key_held(bytes, KIND, topic, partition);
-	if (run->state == SHARD_RUNNING && !run->port && !run->confirmed_move)
+	if (run->state == SHARD_RUNNING && !run->is_checking && !run->port && !run->confirmed_move)
 		return fsm_del(a, STORE_X_STATE, key);
 	return worker_row_put(a, key, &run_type, run);
 }
@@ -73,6 +74,12 @@ static struct str error_of(const struct shard_status *s)
 	return shard_state_parse(s->state) == SHARD_FAILED ? s->error : STR_LIT("");
 }
 
+static bool reports_checking(struct store_txn *txn, const struct shard_status *s)
+{
+	return shard_state_parse(s->state) == SHARD_RUNNING && str_is(s->error, SHARD_CHECKING) &&
+	       fsm_get_format(txn) >= FSM_FORMAT_7;
+}
+
 bool run_is_changed_by(struct store_txn *txn, struct str worker, const struct shard_status *s)
 {
 	struct fsm_replicas set;
@@ -80,7 +87,8 @@ bool run_is_changed_by(struct store_txn *txn, struct str worker, const struct sh
 	    fsm_get_replicas(txn, s->topic, s->partition, &set) != 0 || fsm_log_epoch(&set) != s->token)
 		return false;
 	const struct fsm_run run = fsm_get_run(txn, s->topic, s->partition);
-	return run.state != shard_state_parse(s->state) || run.port != s->port || !str_eq(run.error, error_of(s));
+	return run.state != shard_state_parse(s->state) || run.port != s->port || !str_eq(run.error, error_of(s)) ||
+	       run.is_checking != reports_checking(txn, s);
 }
 
 /* Only a node that has led has reports. An error here must not change the entry's result. */
@@ -112,6 +120,7 @@ int run_report(struct apply *a, struct str worker, const struct shard_status *s)
 	}
 	run.port = s->port;
 	run.error = error_of(s);
+	run.is_checking = reports_checking(a->txn, s);
 	fsm_note(a, FSM_DOMAIN_MEMBERS, worker, FSM_OP_PUT); /* This wakes the watches of routes, and the rebalance. */
 	return store_run(a, s->topic, s->partition, &run);
 }

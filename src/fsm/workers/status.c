@@ -97,7 +97,8 @@ static enum fsm_readiness readiness_from_runs(struct store_txn *txn, struct str 
 			continue;
 		const struct fsm_run run = fsm_get_run(txn, at.topic, at.partition);
 		has_running |= run.state == SHARD_RUNNING;
-		has_starting |= fsm_run_is_starting(&run);
+		/* A release that listens but fails its live check must not prove the worker. */
+		has_starting |= fsm_run_is_starting(&run) || run.is_checking;
 		has_offline |= fsm_run_is_offline(&run);
 	}
 	fsm_place_close(&it);
@@ -133,12 +134,25 @@ int fsm_worker_spare(struct apply *a, const void *command)
 	return advance_readiness(a, id, FSM_WORKER_SPARE);
 }
 
-static const char *find_unready_reason(struct store_txn *txn, const struct fsm_member_extra *x)
+static bool has_checking_shard(struct store_txn *txn, struct str id)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	bool found = false;
+	for (int rc = fsm_held_open(&it, txn, id, NULL); rc == 0 && !found && fsm_place_next(&it, &at) == 0;)
+		found = (at.roles & FSM_ROLE_OWNER) && fsm_get_run(txn, at.topic, at.partition).is_checking;
+	fsm_place_close(&it);
+	return found;
+}
+
+static const char *find_unready_reason(struct store_txn *txn, struct str id, const struct fsm_member_extra *x)
 {
 	if (x->worker.readiness == FSM_WORKER_PROVEN || x->worker.readiness == FSM_WORKER_SPARE)
 		return NULL;
 	if (x->worker.readiness == FSM_WORKER_FAILING)
 		return "its first shards have failed to start";
+	if (has_checking_shard(txn, id))
+		return "its first shards have not passed their live check";
 	if (x->counts.owned > 0)
 		return "its first shards are still starting";
 	if (!fsm_any_topic_is_stateless(txn, x->topics))
@@ -175,7 +189,7 @@ void fsm_write_readiness(struct json_writer *w, struct store_txn *txn, struct st
 	struct str topic;
 	if (x->worker.readiness == FSM_WORKER_UNKNOWN)
 		return;
-	const char *reason = find_unready_reason(txn, x);
+	const char *reason = find_unready_reason(txn, id, x);
 	if (x->worker.readiness == FSM_WORKER_FAILING && find_abandoned_topic(txn, id, x->topics, &topic)) {
 		(void)snprintf(advice, sizeof(advice),
 		               "its last shard of " STR_FMT " has failed; once the cause is fixed, restart the worker "

@@ -47,13 +47,16 @@ static bool parse_states(struct svc_task *t, const struct record_list *states, s
 		if (str_is(s->state, SHARD_RESTARTING)) {
 			s->state = STR_LIT("starting");
 			s->error = STR_LIT(SHARD_RESTARTING);
+		} else if (str_is(s->state, SHARD_CHECKING)) {
+			s->state = STR_LIT("running");
+			s->error = STR_LIT(SHARD_CHECKING);
 		}
 		const char *field = shard_status_invalid_field(s);
 
 		if (field) {
 			svc_fail(a, 400, "bad_field", "states",
 			         "states[%zu] has an invalid %s; expected a topic name, a state of starting, "
-			         "restarting, running or failed, and a port of at most 65535",
+			         "restarting, checking, running or failed, and a port of at most 65535",
 			         i, field);
 			return false;
 		}
@@ -196,7 +199,7 @@ static void put_run(struct json_writer *w, struct store_txn *txn, const struct f
 {
 	const struct fsm_run run = fsm_get_run(txn, at->topic, at->partition);
 
-	json_field_cstr(w, "state", shard_state_names[run.state]);
+	json_field_cstr(w, "state", run.is_checking ? SHARD_CHECKING : shard_state_names[run.state]);
 	if (run.port)
 		json_field_u64(w, "port", run.port);
 }

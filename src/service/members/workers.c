@@ -29,6 +29,7 @@ struct svc_worker_terms svc_worker_terms_of(struct svc_task *t, struct store_txn
 		.timing = worker_timing_of(svc_member_timing(t->svc->shared)),
 		.accepts_states = accepts_states(t, txn),
 		.accepts_restarting = fsm_get_format(txn) >= FSM_FORMAT_6,
+		.accepts_checking = fsm_get_format(txn) >= FSM_FORMAT_7,
 	};
 }
 
@@ -40,6 +41,8 @@ void svc_worker_put_terms(struct json_writer *w, const struct svc_worker_terms *
 		json_field_bool(w, "accepts_states", true);
 	if (terms->accepts_restarting)
 		json_field_bool(w, "accepts_restarting", true);
+	if (terms->accepts_checking)
+		json_field_bool(w, "accepts_checking", true);
 }
 
 static enum svc_verdict authorize(struct svc_task *t, struct str topic, struct svc_answer *a)

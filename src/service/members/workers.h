@@ -19,6 +19,7 @@ struct svc_worker_terms {
 	struct member_timing timing;
 	bool accepts_states;     /* Every server knows the fields with which a heartbeat reports states. */
 	bool accepts_restarting; /* Every server knows that state. */
+	bool accepts_checking;   /* Every server knows that state. */
 };
 struct svc_worker_terms svc_worker_terms_of(struct svc_task *t, struct store_txn *txn);
 void svc_worker_put_terms(struct json_writer *w, const struct svc_worker_terms *terms);

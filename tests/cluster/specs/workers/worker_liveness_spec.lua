@@ -14,15 +14,43 @@ end
 describe("veena worker", function()
 	harness.case("restarts a command after three failed live checks in a row, and not after fewer", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 1 })
-		-- Every third of the first nine checks passes. The restarted command passes all.
+		-- The early check passes, and so does every third of the next nine. The restarted command passes all.
 		local w = start_checked(c, JOB, "--live-check", ([[cd %s; echo "check $SHARD_NUMBER" >>work.log
-			case $(grep -c check work.log) in 1|2|4|5|7|8|10|11|12) exit 7; esac]]):format(c.dir),
+			case $(grep -c check work.log) in 2|3|5|6|8|9|11|12|13) exit 7; esac]]):format(c.dir),
 			-- The live checks must not begin before the current command has logged its pid.
 			"--ready-check", ("kill -0 $(sed -n 's/^pid //p' %s | tail -n 1)"):format(c.log))
 		local first, checks = wait_for(c.log, "^pid (%d+)\n(.-)pid ")
-		assert.equal(("check 0\n"):rep(12), checks)
+		assert.equal(("check 0\n"):rep(13), checks)
 		assert.is_falsy(workers.is_running(first))
 		wait_for(w.out, "failed 3 times in a row: the check exited with status 7; restarting it")
+	end)
+
+	harness.case("routes to a shard before its first live check passes, but is ready only after it", OPTIONS, function(c)
+		local n = set_up(c, 20, { partitions = 1 })
+		local port = proc.free_ports(1)[1]
+		local w = start(c, "a", "exec sleep 100", "--ready-after", "0", "--http", "127.0.0.1:" .. port, "--live-interval",
+			"1h", "--live-failures", "1", "--live-check", ("echo check >>%s; test -e %s.ok"):format(c.log, c.log))
+		wait_for(c.log, "check\ncheck\n")
+		wait_for_route(n, "alive", true)
+		workers.wait_for_probe(port, "503.*have not passed their live check")
+		write(c.log .. ".ok", "")
+		workers.wait_for_probe(port, "200 OK")
+		assert.not_matches("failed", harness.read(w.out))
+	end)
+
+	harness.case("stays unready with a release that fails its live check, and logs the output", OPTIONS, function(c)
+		local n = set_up(c, 20, { partitions = 1 })
+		local port = proc.free_ports(1)[1]
+		local w = start_checked(c, JOB, "--http", "127.0.0.1:" .. port, "--live-timeout", "1h", "--live-check",
+			[[seq 100000; printf '\033[2J\377\000\n'; echo the disk is full >&2; exit 1]])
+		local output = wait_for(w.out, "jobs/0: the failed check's output: ([^\n]*)\n")
+		assert.matches("^%.%.%..* | 100000 | \\x1b%[2J\\xff\\x00 | the disk is full$", output)
+		assert.is_true(#output < 2000)
+		assert.not_matches("disk is full", wait_for_route(n, "fault", "failed").fault_reason)
+		assert.not_matches("disk is full", n:get("/v1/health").body)
+		wait_for(w.out, "releasing the shard")
+		assert.matches("^HTTP/1.1 503", workers.ask(port, "GET /readyz HTTP/1.1\r\n\r\n"))
+		assert.not_matches(": ready\n", harness.read(w.out))
 	end)
 
 	harness.case("reports a hung check at once, and releases the shard only when it has ended", OPTIONS, function(c)
@@ -70,18 +98,23 @@ describe("veena worker", function()
 lock, served = threading.Lock(), []
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        status = 204
+        status = 200
         served.append(self.path)
         if len(served) > 3:
             %s
         with lock:
             if status:
                 self.send_response(status)
+                self.send_header("Transfer-Encoding", "chunked")
                 self.end_headers()
+                self.wfile.write(b"3\r\nno \r\n8\r\ndatabase\r\n0\r\n\r\n")
 http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["SHARD_PORT"])), Handler).serve_forever()]]):format(fault))
 			local w = start_checked(c, 'exec /usr/bin/python3 "$0.py"', "--addr", "127.0.0.1:" .. proc.free_ports(1)[1],
 				"--shard-ports", "--ready-port", "--live-http", "/health", "--live-timeout", "500ms")
 			wait_for(w.out, "3 times in a row: GET /health " .. reason .. "; restarting it")
+			if reason == "returned 503" then
+				wait_for(w.out, "the failed check's output: no database\n")
+			end
 		end)
 	end
 

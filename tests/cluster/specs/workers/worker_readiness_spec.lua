@@ -37,6 +37,12 @@ describe("veena worker", function()
 		wait_for(start(c, "b", "exec sleep 100", "--ready-after", "0").out, "jobs/0: running")
 	end)
 
+	harness.case("logs the output of the last ready check", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		local w = start(c, "a", "exec sleep 100", "--ready-check", "echo no database; exit 1", "--ready-timeout", "1s")
+		wait_for(w.out, "jobs/0: the failed check's output: no database\n.*not ready after 1 s")
+	end)
+
 	harness.case("serves the example cache on the port that the key's route shows", OPTIONS, function(c)
 		local n, sh, port = set_up(c, 20, { partitions = 2 }), shell(c), proc.free_ports(1)[1]
 		local host = ("127.77.%d.%d"):format(port // 256, port % 256)
@@ -97,6 +103,18 @@ describe("veena worker", function()
 			return n:get("/v1/topics/jobs/routes", 200).json.routes[2].addr == "127.0.0.1:8101"
 		end)
 		assert.not_matches("stopped", harness.read(w.out))
+	end)
+
+	local format_6 = { nodes = 1, alone = true, auth = OPTIONS.auth, flags = { "--max-entry-type", "162" } }
+	harness.case("waits for its first live check also before format 7", format_6, function(c)
+		local port = proc.free_ports(1)[1]
+		set_up(c, 20, { partitions = 1 })
+		local w = start(c, "a", "exec sleep 100", "--http", "127.0.0.1:" .. port, "--ready-after", "0",
+			"--live-interval", "1h", "--live-check", ("test -e %s.ok"):format(c.log))
+		wait_for(w.out, "jobs/0: running")
+		wait_for_probe(port, "503.*none of its shards has passed its live check")
+		write(c.log .. ".ok", "")
+		wait_for_probe(port, "200 OK")
 	end)
 
 	harness.case("survives any bytes on its probe's port", OPTIONS, function(c)

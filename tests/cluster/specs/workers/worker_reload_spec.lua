@@ -99,6 +99,43 @@ describe("a reload of veena worker", function()
 		assert.same({ before[1], before[3] }, { owners(n)[1], owners(n)[3] })
 	end)
 
+	harness.case("follows a link to the next release, and stops at one that fails its live check", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 2 })
+		local sh = shell(c)
+		local function deploy(release)
+			sh:ok(("ln -sfn %s %s/current"):format(release, c.dir))
+		end
+		for _, release in ipairs { "v1", "v2", "bad" } do
+			sh:ok(("mkdir %s/%s"):format(c.dir, release))
+			write(("%s/%s/release"):format(c.dir, release), release)
+		end
+		write(c.dir .. "/v1/token", c.token)
+		deploy("v1")
+		local out = c.dir .. "/a.out"
+		local pid = c:spawn { "sh", "-c", [[veena=$(realpath "$1"); cd "$2/current" &&
+			exec "$veena" worker --topic jobs --live-interval 50ms --live-timeout 1h --live-check '! grep bad release' \
+			--ready-check 'kill -0 $(cat ../pid$SHARD_NUMBER)' \
+			-- sh -c 'echo "$SHARD_NUMBER $(cat release)" >>../work.log; echo $$ >../pid$SHARD_NUMBER; exec sleep 100']],
+			"-", os.getenv("VEENA") or "build/veena", c.dir, out = out,
+			env = { "VEENA_TOKEN_FILE=token", "VEENA_URL=http://127.0.0.1:" .. c.nodes[1].http_port } }
+		wait_for(out, ": ready\n")
+
+		write(c.log, "")
+		deploy("v2")
+		proc.kill(tonumber(harness.read(c.dir .. "/pid0")), proc.SIGKILL)
+		wait_for(out, "restarting it.*jobs/0: running")
+		sh:ok("veena reload " .. pid)
+		assert.equal("0 v1\n0 v2\n1 v2\n", harness.read(c.log))
+
+		write(c.log, "")
+		deploy("missing")
+		sh:exits(1, "veena reload " .. pid, "current: no such file or directory; no shard was restarted")
+		deploy("bad")
+		sh:exits(1, "veena reload " .. pid, "jobs/0 failed: the live check failed 3 times in a row")
+		wait_for(c.log, "^0 bad\n.*0 v2\n")
+		assert.not_matches("1 ", harness.read(c.log))
+	end)
+
 	harness.case("runs again after a signal that arrives meanwhile", OPTIONS, function(c)
 		local _, w, sh = set_up_worker(c, 1)
 		write(c.log .. ".hold", "")

@@ -31,7 +31,10 @@ local function add_logins(fleet)
 	fleet.node:post("/v1/topics", { name = "jobs", stateless = true, partitions = 2 }, 201)
 	fleet.worker_headers = harness.as("fleet:pw")
 	fleet.node:post("/v1/cluster/members", { id = "b9", addr = "127.0.0.1:1" }, 201, fleet.worker_headers)
-	return fleet:add_worker { "jobs" }
+	local worker = fleet:add_worker { "jobs" }
+	-- The placement would otherwise add to the log while a test compares it.
+	fleet:wait("the worker has both shards", function() return #worker.shards == 2 end)
+	return worker
 end
 
 describe("a change of credentials", function()

@@ -193,6 +193,7 @@ upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Test a rolling upgrade from the
 
 .PHONY: compat
 compat: all $(CLUSTER_HELPERS) $(B)/release/lib/veena/spec.so $(OLD_VEENAD) ## Run the last release's specs, policies and driver, and compare interfaces (FROM=commit)
+	$(call install_debs,$(COMPAT_DEBS))
 	$(call cluster_run,release) --output=TAP $(if $(FILTER),--filter='$(FILTER)') tests/compat
 
 .PHONY: fixtures

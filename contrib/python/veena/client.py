@@ -3,6 +3,8 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import contextvars
+import copy
 import http.client
 import json
 import os
@@ -17,6 +19,9 @@ from .servers import Servers, Target
 DEFAULT_URL = "http://127.0.0.1:7942"
 TIMEOUT_S = 3.0
 UNUSABLE = ("no_leader", "not_ready", "stale", "stopped", "other_cluster")  # The server cannot serve this client.
+
+# The path of a request that `keeps_lease`, while it passes through an override of `Client.request` without that keyword.
+lease_path: contextvars.ContextVar[str | None] = contextvars.ContextVar("veena_lease_path", default=None)
 
 
 class Error(Exception):
@@ -97,7 +102,10 @@ class Client:
 
     def __init__(self, urls: str | Sequence[str], *, token_file: str = "", token: str = "", user: str = "",
                  password: str = "", cacert: str = "", learn_servers: bool = True) -> None:
-        self._servers = Servers(_parse_urls(urls), learn_servers)
+        parsed = _parse_urls(urls)
+        self._servers = Servers(list(parsed), learn_servers)
+        with contextlib.suppress(AttributeError):  # A subclass may compute the list.
+            self.urls = parsed
         self._token_file, self._cacert = token_file, cacert
         self._authorization = ""
         self._trusted: str | None = None  # the contents of `cacert` that are in use
@@ -127,24 +135,37 @@ class Client:
     @property
     def urls(self) -> list[str]:
         """The configured servers. After an assignment, the next request goes to the first."""
-        return self._servers.urls
+        return self.__urls
 
     @urls.setter
     def urls(self, urls: Sequence[str]) -> None:
-        self._servers.configure(_parse_urls(urls))
+        parsed = _parse_urls(urls)
+        self.__urls = urls if isinstance(urls, list) and urls == parsed else parsed  # The caller may change it later.
+        if hasattr(self, "_servers"):  # A test double need not call __init__.
+            self._servers.configure(list(parsed))
+
+    def __copy__(self) -> Client:
+        """A copy chooses its servers by itself."""
+        other = object.__new__(type(self))
+        other.__dict__.update(self.__dict__)
+        if hasattr(self, "_servers"):
+            other._servers = copy.copy(self._servers)
+        return other
 
     def count_addresses(self) -> int:
         """Returns how many requests it takes to try every configured address."""
-        return self._servers.count()
+        return self._servers.count() if hasattr(self, "_servers") else len(self.urls)
 
     def request(self, method: str, path: str, body: object = None, *, headers: Mapping[str, str] | None = None,
-                timeout: float = TIMEOUT_S, keeps_lease: bool = False) -> Any:
+                timeout: float | None = TIMEOUT_S, keeps_lease: bool = False) -> Any:
         """Sends a request once, and returns its JSON response or raises Error.
 
         After a server has failed, the next request goes to another. `keeps_lease` marks a member's registration or
         heartbeat, or its probe before one. These have their own connection, and the client learns the servers from the
         response to a POST. Behind a load balancer, one with the header X-Veena-Session is repeated while it waits.
         """
+        marked_path = lease_path.get()
+        keeps_lease = keeps_lease or marked_path is not None and marked_path in path
         data = None if body is None else json.dumps(body).encode()
         learns = {"X-Veena-Learns": "true"} if keeps_lease and self._servers.learns else {}
 
@@ -157,10 +178,10 @@ class Client:
             return result
 
         if keeps_lease and "X-Veena-Session" in (headers or {}) and self._servers.may_be_balanced():
-            return hedge.call(send, timeout)
+            return hedge.call(send, timeout or TIMEOUT_S)
         return send()
 
-    def watch(self, path: str, handle: Callable[[Any], None], *, timeout: float) -> NoReturn:
+    def watch(self, path: str, handle: Callable[[Any], None], *, timeout: float | None) -> NoReturn:
         """Opens a stream once, and calls `handle` for each event, with the cluster's id added as "cluster".
 
         Raises Error when the stream ends or is silent for `timeout` seconds. The next request goes to another server.
@@ -182,6 +203,7 @@ class Client:
     def _use_server(self, keeps_lease: bool, is_stream: bool) -> Iterator[Target]:
         """Yields where a request goes, and decides from its outcome where the next one does."""
         self._reload_files()
+        self._servers.follow(self.urls)
         target = self._servers.pick(keeps_lease, is_stream)
         try:
             yield target
@@ -193,7 +215,7 @@ class Client:
             raise
         except _Rejected as rejected:
             self._move_on(target, Error("", rejected.args[0].code, 503), is_reusable=False)
-            raise rejected.args[0] from None
+            raise rejected.args[0] from rejected.args[0].__cause__
         except BaseException:
             target.connection.close()
             raise
@@ -210,7 +232,7 @@ class Client:
             target.connection.close()
 
     def _send(self, target: Target, method: str, path: str, data: bytes | None, headers: Mapping[str, str],
-              timeout: float) -> http.client.HTTPResponse:
+              timeout: float | None) -> http.client.HTTPResponse:
         """Returns a successful response."""
         secrets = {"Authorization": self._authorization} if self._authorization else {}
         merged = {"Content-Type": "application/json", **secrets, **{name.title(): headers[name] for name in headers}}

@@ -4,7 +4,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import http.client
-import select
 import socket
 import ssl
 import time
@@ -40,7 +39,7 @@ def port_of(url: str) -> int:
     return parts.port or (443 if parts.scheme == "https" else 80)
 
 
-def _find_proxy(url: str) -> str | None:
+def find_proxy(url: str) -> str | None:
     parts = urllib.parse.urlsplit(url)
     proxy = urllib.request.getproxies().get(parts.scheme)
     if not proxy or is_loopback_host(host_of(url)) or urllib.request.proxy_bypass(parts.netloc):
@@ -59,12 +58,13 @@ def _proxy_headers(proxy: str) -> dict[str, str]:
 class Connection:
     """It connects at the first request: to `only_ip`, or else to the first address of the host that accepts."""
 
-    def __init__(self, url: str, names: Names, context: ssl.SSLContext | None, only_ip: str = "") -> None:
+    def __init__(self, url: str, names: Names, context: ssl.SSLContext | None, proxy: str | None,
+                 only_ip: str = "") -> None:
         self.url = url
         self.ip = ""  # that it has connected to
         self._socket: socket.socket | None = None
         self._used = time.monotonic()
-        proxy, is_tls = _find_proxy(url), url.startswith("https:")
+        is_tls = url.startswith("https:")
         self._names, self._only_ip = names, "" if proxy else only_ip
         self._prefix = urllib.parse.urlsplit(url).path
         self._headers: dict[str, str] = {}
@@ -93,8 +93,8 @@ class Connection:
         self.ip = last
         return socket.create_connection((last, address[1]), timeout)
 
-    def _connect(self, timeout: float) -> socket.socket:
-        self._http.timeout = min(timeout, CONNECT_TIMEOUT_S)
+    def _connect(self, timeout: float | None) -> socket.socket:
+        self._http.timeout = CONNECT_TIMEOUT_S if timeout is None else min(timeout, CONNECT_TIMEOUT_S)
         setattr(self._http, "_create_connection", self._dial)
         try:
             self._http.connect()
@@ -104,7 +104,7 @@ class Connection:
         return connected
 
     def send(self, method: str, path: str, body: bytes | None, headers: Mapping[str, str],
-             timeout: float) -> http.client.HTTPResponse:
+             timeout: float | None) -> http.client.HTTPResponse:
         """Sends a request once. `timeout` limits each wait for the server."""
         self._socket = self._http.sock or self._connect(timeout)
         self._socket.settimeout(timeout)
@@ -113,18 +113,28 @@ class Connection:
         return self._http.getresponse()
 
     def is_reusable(self) -> bool:
-        """An idle connection becomes readable when the server has closed it."""
+        """An idle connection becomes readable when the server has closed it.
+
+        A read tests that, because eventlet removes select.poll, and select.select fails from descriptor 1,024 on.
+        """
         if not self._http.sock or time.monotonic() - self._used > IDLE_MAX_S:
             return False
-        poll = select.poll()
-        poll.register(self._http.sock, select.POLLIN)
-        return not poll.poll(0)
+        try:
+            self._http.sock.settimeout(0)  # `send` sets it again.
+            self._http.sock.recv(1)
+        except (BlockingIOError, ssl.SSLWantReadError):
+            return True
+        except OSError:
+            pass
+        return False
 
     def interrupt(self) -> None:
         """Ends another thread's wait for the server."""
-        if self._socket:
-            with contextlib.suppress(OSError):
-                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # SSLSocket's own method would race with a read.
+        with contextlib.suppress(OSError):
+            if isinstance(self._socket, ssl.SSLSocket):  # Its own method would race with a read.
+                super(ssl.SSLSocket, self._socket).shutdown(socket.SHUT_RDWR)
+            elif self._socket:
+                self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
         self._http.close()

@@ -84,7 +84,7 @@ class Names:
 
 def _look_up(host: str, name: _Name) -> None:
     try:
-        found = [str(entry[4][0]) for entry in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
+        found = [str(entry[4][0]) for entry in socket.getaddrinfo(host, None, 0, socket.SOCK_STREAM)]
     except (OSError, UnicodeError) as error:
         name.problem = str(error)
         return

@@ -138,5 +138,11 @@ class _Follower:
                 failures += 1
                 if error.code == "topic_not_found" and not query:
                     query = "?consistency=strong"  # This server may not have applied the topic's creation yet.
-                elif error.is_refusal or failures >= self._client.count_addresses():
+                elif error.is_refusal or failures >= self._count_addresses():
                     raise
+
+    def _count_addresses(self) -> int:
+        """A wrapper that was written for 0.5.0 has only `urls`."""
+        if hasattr(self._client, "count_addresses"):
+            return self._client.count_addresses()
+        return len(self._client.urls)

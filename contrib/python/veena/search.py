@@ -38,7 +38,7 @@ class Probe:
     is_ready: bool = False
 
 
-def _run(probe: Probe, cluster: str, results: queue.SimpleQueue[Probe]) -> None:
+def _run(probe: Probe, cluster: str, results: queue.Queue[Probe]) -> None:
     """Sends no credentials, since the address may belong to another cluster by now."""
     try:
         with probe.connection.send("GET", "/readyz", None, {}, SEARCH_S) as response:
@@ -53,7 +53,7 @@ def _run(probe: Probe, cluster: str, results: queue.SimpleQueue[Probe]) -> None:
 
 def race(candidates: list[Candidate], cluster: str, connect: Callable[[str, str], Connection]) -> Probe | None:
     """Returns the first server that is ready, or else the first that has responded."""
-    results: queue.SimpleQueue[Probe] = queue.SimpleQueue()
+    results: queue.Queue[Probe] = queue.Queue()  # A SimpleQueue would block every green thread of eventlet.
     best: Probe | None = None
     origin = time.monotonic() - min(candidate.due_s for candidate in candidates)
     deadline = time.monotonic() + SEARCH_S

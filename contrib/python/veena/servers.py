@@ -9,9 +9,10 @@ import threading
 import time
 import weakref
 from dataclasses import dataclass, field
+from typing import Sequence
 
 from . import search
-from .connection import Connection, host_of, make_context, port_of
+from .connection import Connection, find_proxy, host_of, make_context, port_of
 from .names import Names, is_loopback_host
 
 SERVERS_MAX = 64
@@ -78,6 +79,12 @@ class Servers:
         with self._changed:
             self.urls, self._at, self._learned_url, self._was_listed = urls, 0, "", False
 
+    def follow(self, urls: Sequence[str]) -> None:
+        """Takes over a list that the program has changed in place, or that a subclass of Client computes."""
+        if urls and list(urls) != self.urls:
+            with self._changed:
+                self.urls = list(urls)
+
     def may_be_balanced(self) -> bool:
         """Returns whether the address in use may be a load balancer's."""
         return self._is_proxied and not self._learned_url
@@ -89,7 +96,9 @@ class Servers:
     def _connect(self, url: str, only_ip: str = "") -> Connection:
         if not self._context and url.startswith("https:"):
             self._context = make_context(None)
-        return Connection(url, self._names, self._context, only_ip)
+        # no_proxy can name only the addresses that the user knows, so learned ones follow those.
+        proxy = find_proxy(url) if any(map(find_proxy, self.urls)) else None
+        return Connection(url, self._names, self._context, proxy, only_ip)
 
     def _current_url(self) -> str:
         return self._learned_url or self.urls[self._at % len(self.urls)]

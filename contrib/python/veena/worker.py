@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Mapping, Sequence
 
 from . import aio
-from .client import TIMEOUT_S, Client, Error
+from .client import TIMEOUT_S, Client, Error, lease_path
 from .load import Load, list_requests
 from .probes import serve_probes
 from .shards import Json, Run, Shard, Shards, Work, log, now
@@ -76,6 +76,7 @@ class Worker:
         self.leaving = False
         self._registration = {field: value for field, value in fields.items() if value}
         self._client = client or Client.from_env()
+        self._takes_keeps_lease = True  # An override of Client.request that was written for 0.5.0 does not.
         self._reports_running, self._http = reports_running, http
         self._wake = threading.Event()  # asks for a heartbeat
         self._work, self._load = work, load
@@ -144,11 +145,25 @@ class Worker:
             if not self.leaving:
                 raise RuntimeError("the thread that sends heartbeats has failed")
 
+    def _request(self, method: str, path: str, body: object, keeps_lease: bool, **options: Any) -> Any:
+        """Only a call shows whether the client takes `keeps_lease`, since decorators and mixins hide its signature."""
+        if self._takes_keeps_lease:
+            try:
+                return self._client.request(method, path, body, keeps_lease=keeps_lease, **options)
+            except TypeError as error:
+                if "keeps_lease" not in str(error):
+                    raise
+                self._takes_keeps_lease = False
+        previous = lease_path.set(path if keeps_lease else None)
+        try:
+            return self._client.request(method, path, body, **options)
+        finally:
+            lease_path.reset(previous)
+
     def _call(self, session: Session, method: str, path: str, body: object, timeout: float, *,
               keeps_lease: bool = False) -> Any:
-        return self._client.request(method, f"/v1/workers/{session.id}{path}", body, timeout=timeout,
-                                    keeps_lease=keeps_lease,
-                                    headers={"X-Veena-Session": f"{session.id}:{session.secret}"})
+        return self._request(method, f"/v1/workers/{session.id}{path}", body, keeps_lease, timeout=timeout,
+                             headers={"X-Veena-Session": f"{session.id}:{session.secret}"})
 
     def _back_off(self, action: str, error: Error) -> None:
         if error.code != self._last_failure:
@@ -157,7 +172,7 @@ class Worker:
         time.sleep(REFUSED_RETRY_S if error.is_refusal else RETRY_S)
 
     def _register(self) -> None:
-        response = self._client.request("POST", "/v1/workers", self._registration, keeps_lease=True)
+        response = self._request("POST", "/v1/workers", self._registration, keeps_lease=True)
         self._session = Session(response["id"], response["session"], response)
         log.info("registered as %s", response["id"])
 

@@ -16,6 +16,7 @@ local failover = {}
 ---@field url string
 ---@field at integer the position in the configured URLs
 ---@field resolve string?
+---@field no_proxy boolean? it is a learned address, and the configured ones are reached without a proxy
 ---@field links failover.Links
 ---@field ip string? the address that it was connected to
 
@@ -43,7 +44,8 @@ function failover.pick(c, sleep)
   addresses.refresh(c.urls)
   addresses.await(c.learned_url or c.urls[c.at], sleep)
   local url = c.learned_url or c.urls[c.at]
-  return { url = url, at = c.at, resolve = addresses.resolve(url), links = failover.links(c) }
+  return { url = url, at = c.at, resolve = addresses.resolve(url), links = failover.links(c),
+    no_proxy = c.learned_url ~= nil and c.is_direct }
 end
 
 -- Returns how many requests it takes to try every configured address.

@@ -105,7 +105,7 @@ local function send(action, method, path, options)
   local target, password = servers.pick(c), c:password()
   local transfer <close> = http.start(credentials.apply(c.global, {
     method = method, url = target.url .. path, headers = headers, body = options.body and json.encode(options.body),
-    cacert = c.global.cacert, resolve = target.resolve,
+    cacert = c.global.cacert, resolve = target.resolve, no_proxy = target.no_proxy,
     pool = options.keeps_lease and target.links.heartbeats or target.links.requests,
     timeout_ms = options.on_body and 0 or math.ceil((options.timeout_s or TIMEOUT_S) * 1000),
   }))
@@ -126,6 +126,7 @@ local function send(action, method, path, options)
   elseif response and response.status < 300 then
     note_result(action, nil)
     if options.keeps_lease and method == "POST" then
+      servers.note_connection(c, target, http.remote_port(transfer))
       servers.learn(c, response.headers["x-veena-cluster"], body and body.servers)
     end
     return body or {}

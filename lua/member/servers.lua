@@ -55,6 +55,17 @@ local function describe_configured(c)
   return set, scheme, uses_loopback
 end
 
+-- `no_proxy` can name only the addresses that the user knows, so learned ones follow the configured one in use.
+-- libcurl evaluates that variable, and the port of the connection shows what it has decided.
+---@param c table the client
+---@param target failover.Target
+---@param port integer
+function servers.note_connection(c, target, port)
+  if target.url == c.urls[target.at] then
+    c.is_direct = port == tonumber(host_port_of(target.url):match("%d+$"))
+  end
+end
+
 -- Takes the response to a registration or heartbeat.
 ---@param c table the client
 ---@param cluster_id string?
@@ -131,7 +142,8 @@ end
 local function probe(c, candidate, is_over)
   local pool = http.pool()
   local transfer <close> = http.start{ method = "GET", url = candidate.url .. "/readyz", cacert = c.global.cacert,
-    resolve = addresses.resolve(candidate.url, candidate.ip), pool = pool }
+    resolve = addresses.resolve(candidate.url, candidate.ip), pool = pool,
+    no_proxy = not candidate.at and c.is_direct }
   local response
   repeat
     response = loop.read_http(transfer, false, POLL_S)

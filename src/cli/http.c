@@ -1,7 +1,7 @@
 /* veena.http: one exchange per call over a kept connection.
  *
  *   http.request{ method=, url=, headers={"Name: value"}, body=, user=, password=, cacert=, resolve=, timeout_ms=,
- *                 on_body= }
+ *                 on_body=, no_proxy= }
  *     -> { status=, headers={[lower name]=value}, body= }
  *     -> nil, "unreachable" or "broken", message
  *
@@ -163,8 +163,10 @@ static int prepare(lua_State *L)
 	const char *method = option(L, "method");
 	curl_easy_setopt(h, CURLOPT_URL, option(L, "url"));
 	curl_easy_setopt(h, CURLOPT_PROTOCOLS_STR, "http,https");
-	if (connect_url_is_loopback(option(L, "url")))
+	lua_getfield(L, 1, "no_proxy");
+	if (lua_toboolean(L, -1) || connect_url_is_loopback(option(L, "url")))
 		curl_easy_setopt(h, CURLOPT_PROXY, "");
+	lua_pop(L, 1);
 	x->is_write = strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0;
 	curl_easy_setopt(h, CURLOPT_PREREQFUNCTION, on_connected);
 	curl_easy_setopt(h, CURLOPT_PREREQDATA, x);
@@ -437,6 +439,18 @@ static int http_remote_ip(lua_State *L)
 	return 1;
 }
 
+/* http.remote_port(transfer): the port that it has connected to, which is the proxy's if it uses one. */
+static int http_remote_port(lua_State *L)
+{
+	const struct transfer *t = luaL_checkudata(L, 1, TRANSFER_TYPE);
+	long port = 0;
+
+	luaL_argcheck(L, t->x.handle, 1, "the transfer is closed");
+	curl_easy_getinfo(t->x.handle, CURLINFO_PRIMARY_PORT, &port);
+	lua_pushinteger(L, port);
+	return 1;
+}
+
 /* http.wait(fd, timeout_ms): wait until a transfer or the optional `fd` is ready, then advance all transfers. */
 static int http_wait(lua_State *L)
 {
@@ -492,6 +506,7 @@ int cli_open_http(lua_State *L)
 		{ "read", http_read },
 		{ "wait", http_wait },
 		{ "remote_ip", http_remote_ip },
+		{ "remote_port", http_remote_port },
 		{ "pool", cli_pool_new },
 		{ "is_loopback", connect_is_loopback },
 		{ "lookup", connect_lookup },

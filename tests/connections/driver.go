@@ -55,7 +55,14 @@ func main() {
 			ReportsRunning: len(os.Args) > 2}, work))
 	}
 	if proxy, err := url.Parse(os.Getenv("http_proxy")); err == nil && proxy.Host != "" {
-		config.HTTPClient = &http.Client{Transport: &http.Transport{Proxy: http.ProxyURL(proxy)}}
+		// http.ProxyFromEnvironment would exempt loopback, which the client must do by itself.
+		choose := func(r *http.Request) (*url.URL, error) {
+			if r.URL.Hostname() == os.Getenv("no_proxy") {
+				return nil, nil
+			}
+			return proxy, nil
+		}
+		config.HTTPClient = &http.Client{Transport: &http.Transport{Proxy: choose}}
 	}
 	c, err := client.New(config)
 	if err != nil {

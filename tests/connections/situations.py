@@ -333,6 +333,16 @@ def sends_no_credentials_to_a_learned_server_with_another(lab, kind):
 
 
 @situation("members", "network")
+def reaches_a_learned_server_as_it_does_the_configured_one(lab):
+    proxy, a, b = lab.server("proxy"), lab.server("a", host="192.0.2.1"), lab.server("b", host="192.0.2.2")
+    lab.start(a, http_proxy=proxy.url, no_proxy="192.0.2.1")
+    assert lab.learn(a, a, b)
+    a.mode = "not_ready"
+    lab.reaches("b", "beat")
+    assert not proxy.requests
+
+
+@situation("members", "network")
 def learns_loopback_only_from_loopback(lab):
     a, b, c = lab.server("a", host="192.0.2.1"), lab.server("b"), lab.server("c", host="192.0.2.1")
     lab.resolve("up")

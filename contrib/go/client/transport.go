@@ -48,7 +48,7 @@ func (c *Client) adapt(original *http.Transport) *http.Transport {
 	}
 	if proxy := t.Proxy; proxy != nil {
 		t.Proxy = func(r *http.Request) (*url.URL, error) {
-			if isLoopbackHost(r.URL.Hostname()) {
+			if isLoopbackHost(r.URL.Hostname()) || c.reachesAllDirectly(proxy, r) {
 				return nil, nil
 			}
 			return proxy(r)
@@ -64,6 +64,29 @@ func (c *Client) adapt(original *http.Transport) *http.Transport {
 		t.MaxIdleConnsPerHost = 8
 	}
 	return t
+}
+
+// reachesAllDirectly reports whether r goes to a learned address, and no configured one needs a proxy. NO_PROXY can
+// name only the addresses that the user knows, so learned ones follow those.
+func (c *Client) reachesAllDirectly(proxy func(*http.Request) (*url.URL, error), r *http.Request) bool {
+	var remote []*url.URL
+	for _, text := range c.config.URLs {
+		configured, _ := url.Parse(text) // New has validated it.
+		if configured.Host == r.URL.Host {
+			return false
+		}
+		if !isLoopbackHost(configured.Hostname()) {
+			remote = append(remote, configured)
+		}
+	}
+	for _, configured := range remote {
+		sample := r.Clone(r.Context())
+		sample.URL.Scheme, sample.URL.Host, sample.Host = configured.Scheme, configured.Host, configured.Host
+		if address, err := proxy(sample); address != nil || err != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // withKnownAddresses gives a program's own dial function the timeout of a [Dialer], and its addresses in a DNS outage.

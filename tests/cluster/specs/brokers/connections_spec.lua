@@ -7,7 +7,7 @@ local http, proc = harness.http, harness.proc
 
 local SITUATIONS = { "/usr/bin/python3", "-B", "tests/connections/situations.py" }
 local NETWORK = { "unshare", "--map-root-user", "--net", "sh", "-c",
-	'ip link set lo up && ip address add 192.0.2.1/32 dev lo && exec "$@"', "-" }
+	'ip link set lo up && ip address add 192.0.2.1/24 dev lo && exec "$@"', "-" }
 
 -- `make check` runs another variant of each of these situations.
 local FURTHER_VARIANTS = {

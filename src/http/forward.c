@@ -24,6 +24,7 @@ struct http_uplink {
 	struct http_call *first, *last;
 	struct http_uplink *next; /* in the thread's list of old ones */
 	uint64_t retire_ms;       /* old: monotonic */
+	uint64_t up_since_ms;     /* monotonic */
 };
 
 /* ---- lists ---- */
@@ -136,6 +137,23 @@ static struct http_call *find_sent(const struct http_uplink *u, uint64_t id)
 	return c;
 }
 
+/* The leader has already renewed the lease, but the member counts on it only once it has the response. If this server's
+ * disk is slow, the full wait would use up the member's whole timeout.
+ *
+ * A broker normally gets the full wait all the same. It depends on its watch, which lags here too, and it moves the
+ * watch to another server only after a timeout. Its lease leaves time for that, unless an election has just cost it a
+ * heartbeat. */
+static uint32_t catchup_ms(const struct http_uplink *u, const struct http_call *c)
+{
+	if (c->rq.op == SVC_WORKER_HEARTBEAT)
+		return HTTP_RENEWAL_CATCHUP_MS;
+	if (c->rq.op != SVC_MEMBER_HEARTBEAT)
+		return HTTP_CATCHUP_MS;
+	const bool has_new_leader = clock_mono_ms() - u->up_since_ms < svc_lease_ms(u->thread->svc);
+
+	return has_new_leader ? HTTP_RENEWAL_CATCHUP_MS : HTTP_CATCHUP_MS;
+}
+
 static void on_answer(void *arg, uint64_t id, struct slab *slab, const uint8_t *body, size_t len)
 {
 	struct http_uplink *u = arg;
@@ -171,7 +189,7 @@ static void on_answer(void *arg, uint64_t id, struct slab *slab, const uint8_t *
 	if (c->asks_leader)
 		on_caught_up(c, true);
 	else
-		svc_wait_index(t->svc, a.index, HTTP_CATCHUP_MS, on_caught_up, c);
+		svc_wait_index(t->svc, a.index, catchup_ms(u, c), on_caught_up, c);
 }
 
 static bool send_call(struct http_uplink *u, struct http_call *c)
@@ -205,6 +223,7 @@ static void on_up(void *arg, const struct net_hello *leader)
 	struct http_uplink *u = arg;
 
 	u->leader = *leader;
+	u->up_since_ms = clock_mono_ms();
 }
 
 static void on_down(void *arg, bool refused)

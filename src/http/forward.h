@@ -16,7 +16,8 @@
 struct http_call;
 struct http_thread;
 
-#define HTTP_CATCHUP_MS 3000 /* longest wait for the own replica */
+#define HTTP_CATCHUP_MS 3000        /* longest wait for the own replica */
+#define HTTP_RENEWAL_CATCHUP_MS 250 /* the same for a heartbeat whose lease cannot afford that */
 
 void http_forward_init(struct http_thread *t);
 void http_forward_fini(struct http_thread *t); /* drops what waits */

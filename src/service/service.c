@@ -197,6 +197,11 @@ static void on_reached(struct svc_task *t, enum svc_wake why)
 	reached(arg, why == SVC_WAKE_REACHED);
 }
 
+uint64_t svc_lease_ms(const struct svc *s)
+{
+	return svc_member_timing(s->shared).lease_ms;
+}
+
 void svc_wait_index(struct svc *s, raft_index index, uint32_t timeout_ms, svc_reached done, void *arg)
 {
 	struct svc_task *t;

@@ -222,6 +222,9 @@ raft_index svc_applied_index(const struct svc *s);
 /* Wakes the thread when more than `index` is applied; 0: no more. Until told otherwise. */
 void svc_follow(struct svc *s, raft_index index);
 
+/* The lease that brokers are granted under the present settings. */
+uint64_t svc_lease_ms(const struct svc *s);
+
 /* `done` once this node has applied `index` (maybe before this returns) or the time is over. */
 typedef void (*svc_reached)(void *arg, bool reached);
 void svc_wait_index(struct svc *s, raft_index index, uint32_t timeout_ms, svc_reached done, void *arg);

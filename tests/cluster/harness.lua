@@ -182,6 +182,7 @@ end
 -- What is wrong with the world of this node from now on (faults.c): { sync = "h", "s", "e", "a", "f" or "r", or
 -- held = "C" or "R", cut = { node, ... }, clock_s = seconds that the wall clock is ahead, strike = { at =
 -- "rename node", how = "k", passed = 0 } }; what is left out works. Its cluster was made with faults = true.
+-- With sync = "s", `sync_ms` is the time that each flush takes.
 function Node:faults(what)
 	local ports, strike = {}, what.strike or {}
 	for i, other in ipairs(what.cut or {}) do ports[i] = string.pack("<I2", other.cluster_port) end
@@ -189,7 +190,7 @@ function Node:faults(what)
 	local first = (what.sync or what.held or "-"):byte()
 	local world = string.pack("<BB", first, #ports) .. table.concat(ports)
 	local point = (strike.at or "") .. "\0"
-	assert(file:write(world, ("\0"):rep(60 - #world), string.pack("<i4", what.clock_s or 0)))
+	assert(file:write(world, ("\0"):rep(56 - #world), string.pack("<I4i4", what.sync_ms or 0, what.clock_s or 0)))
 	assert(file:write(point, ("\0"):rep(126 - #point),
 		string.pack("BB", strike.passed or 0, (strike.how or "\0"):byte())))
 	assert(file:close())

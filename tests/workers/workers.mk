@@ -4,6 +4,10 @@ $(B)/timed-worker: $(GO_FILES) tests/workers/go.mod tests/workers/main.go
 	$(say) "GO $@"
 	$(Q)cd tests/workers && $(GO_ENV) CGO_ENABLED=0 go build -o $(call quote,$(abspath $@)) .
 
+$(B)/idle-workers: $(GO_FILES) tests/workers/go.mod tests/workers/idle/main.go
+	$(say) "GO $@"
+	$(Q)cd tests/workers && $(GO_ENV) CGO_ENABLED=0 go build -o $(call quote,$(abspath $@)) ./idle
+
 check-extended-build upgrade $(if $(strip $(foreach w,worker old_clients,$(findstring $w,$(or $(SPEC),$w)))),cluster): \
 	$(B)/example-worker
 
@@ -20,3 +24,8 @@ bench-workers: deps-go deps-jobs all $(B)/timed-worker ## Benchmark stateless sh
 bench-deploys: all ## Only the deploys and faults of bench-workers (ROWS='rollout reload frozen ...')
 	$(call install_debs,$(DEPLOY_BENCH_DEBS))
 	@$(on_idle) $(B)/veena run tests/workers/deploys.lua
+
+.PHONY: bench-idle-workers
+bench-idle-workers: deps-go all $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/idle-workers ## Benchmark idle workers and pauses against the last release (SIZES='10 1000' PAUSES='4 4.5')
+	@ulimit -n $$(ulimit -Hn); $(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) IDLE_WORKERS=$(B)/idle-workers \
+		VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/idle_workers.lua

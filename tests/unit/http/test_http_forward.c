@@ -307,6 +307,36 @@ static void test_forward_answers_without_the_own_replica(void **state)
 	client_close(&c);
 }
 
+/* The link to the leader is new, so a broker is treated like a worker. */
+static void test_forward_answers_a_renewal_before_a_registration(void **state)
+{
+	(void)state;
+	static const char *const paths[] = { "/v1/workers/w/heartbeat", "/v1/cluster/members/b/heartbeat" };
+	const struct svc_answer renewed = { .status = 200, .index = world.index + 1 };
+	struct client writer, member;
+	struct reply r;
+	char request[128];
+
+	for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
+		client_open(&writer);
+		client_open(&member);
+		client_sends(&writer, "POST /v1/cluster/members HTTP/1.1\r\nHost: a\r\nX-Veena-Client: y\r\n\r\n");
+		wait_seen(&other, 2 * i + 1);
+		snprintf(request, sizeof(request), "POST %s HTTP/1.1\r\nHost: a\r\nX-Veena-Client: y\r\n\r\n",
+		         paths[i]);
+		client_sends(&member, request);
+		wait_seen(&other, 2 * i + 2);
+		answer_body(&other, 2 * i, &renewed, "{}\n");
+		answer_body(&other, 2 * i + 1, &renewed, "{}\n");
+		wait_reply(&member, &r);
+		assert_reply(&r, 200, NULL);
+		assert_string_equal(reply_field(&r, "X-Veena-Applied"), "no");
+		assert_false(has_reply(&writer));
+		client_close(&writer);
+		client_close(&member);
+	}
+}
+
 /* The leader reads nothing more from the first link, as if bulk requests had filled it. */
 static void test_forward_sends_heartbeats_on_their_own_link(void **state)
 {
@@ -592,6 +622,7 @@ int main(void)
 		FORWARD(test_forward_only_writes),
 		FORWARD(test_forward_waits_for_the_own_replica),
 		FORWARD(test_forward_answers_without_the_own_replica),
+		FORWARD(test_forward_answers_a_renewal_before_a_registration),
 		PATIENT(test_forward_sends_heartbeats_on_their_own_link),
 		FORWARD(test_forward_matches_answers),
 		PATIENT(test_forward_never_sends_twice),

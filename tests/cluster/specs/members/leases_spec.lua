@@ -3,7 +3,7 @@
 -- Each journey runs brokers and workers of every library, with TLS, logins and the default timings.
 --
 -- The spec needs a responsive machine. A worker stops its work 6.75 s after its last renewal, and its heartbeat to a
--- frozen server times out after 6 s. That leaves 0.75 s to reach another server, where a broker has 3 s.
+-- frozen server times out after 4 s. That leaves 2.75 s to reach another server, where a broker has 3 s.
 
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
@@ -114,6 +114,16 @@ local function start_behind_haproxy(c)
 	return start_members(c, "http://127.0.0.1:" .. port, { "on", "off" })
 end
 
+-- Returns the URLs of all servers, with that of `node` at this position.
+local function list_urls(c, node, position)
+	local urls = {}
+	for _, other in ipairs(c.nodes) do
+		if other ~= node then table.insert(urls, "https://127.0.0.1:" .. other.http_port) end
+	end
+	table.insert(urls, position, "https://127.0.0.1:" .. node.http_port)
+	return table.concat(urls, ",")
+end
+
 local function options(joiners)
 	return { tls = true, auth = PASSWORD, faults = true, joiners = joiners, flags = { "--own-partitions", "off" },
 		state = { logs = "*.out" } }
@@ -135,6 +145,18 @@ describe("no member loses its lease", function()
 			observe(members)
 		end)
 
+		-- A member's first address is the one that it uses, and the second is where a retry goes.
+		for _, position in ipairs { 1, 2 } do
+			local name = ("when the disk of its address %d, a %s, is slow"):format(position, role)
+			harness.case(name, options(), function(c)
+				local victim = c[role](c)
+				local members = start_members(c, list_urls(c, victim, position), { "on" })
+				victim:faults { sync = "s", sync_ms = tonumber(os.getenv("FLUSH_MS")) or 4000 }
+				observe(members, 5000)
+				victim:faults {}
+			end)
+		end
+
 		local plain = options()
 		plain.tls = nil
 		harness.case(("behind the guide's HAProxy, when a %s is frozen"):format(role), plain, function(c)
@@ -144,6 +166,16 @@ describe("no member loses its lease", function()
 			observe(members, 5000) -- HAProxy uses the frozen server for about ten seconds.
 		end)
 	end
+
+	harness.case("when all servers pause for half a lease", options(), function(c)
+		local members = start_members(c, list_urls(c, c:leader(), 2), { "on" })
+		for _ = 1, 2 do
+			for _, node in ipairs(c.nodes) do node:pause() end
+			proc.sleep_ms(4500)
+			for _, node in ipairs(c.nodes) do node:resume() end
+			observe(members, -6500) -- The second pause then begins at another point of the heartbeat interval.
+		end
+	end)
 
 	harness.case("when all three servers are replaced one by one", options(3), function(c)
 		local sh, urls = shell(c), {}

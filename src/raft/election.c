@@ -203,6 +203,15 @@ void election_peer_lost(struct raft *r, node_id peer, bool refused)
 	}
 }
 
+/* If the other servers were paused too, as on one host, none of them has a leader, and each now waits a whole timeout.
+ * Members lose their leases meanwhile. So the former leader starts a pre-vote as soon as it has had time to read its
+ * messages, unless it follows a successor or has voted for one by then. */
+void election_after_own_pause(struct raft *r)
+{
+	r->election.early = true;
+	r->election.early_ms = r->now_ms + RAFT_EARLY_MS_MAX;
+}
+
 /* Does this node have a leader it would not give up for a candidate? */
 static bool is_sticky(const struct raft *r)
 {
@@ -289,6 +298,7 @@ void election_on_vote(struct raft *r, const struct raft_msg *m)
 		role_follow(r, m->term, 0, RAFT_REASON_TERM);
 	const bool granted = (r->vote == 0 || r->vote == m->from) && r->leader == 0 && is_up_to_date(r, m);
 	if (granted) {
+		r->election.early = false;
 		election_reset_timer(r);
 		if (r->vote == 0)
 			disk_set_hard_state(r, r->term, m->from);

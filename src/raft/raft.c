@@ -103,9 +103,12 @@ void raft_tick(struct raft *r, uint64_t now_ms)
 	if (late) {
 		/* This process did not run, and others may long have moved on. What they sent meanwhile is still
 		 * unread, so the silence is no reason to campaign; but it ends all authority of before. */
+		const bool has_led = r->role == RAFT_LEADER;
 		if (r->role != RAFT_FOLLOWER)
 			role_follow(r, r->term, 0, RAFT_REASON_LATE_TICK);
 		election_reset_timer(r);
+		if (has_led)
+			election_after_own_pause(r);
 		disk_restart_timers(r);
 		return;
 	}

@@ -319,6 +319,7 @@ void election_on_vote(struct raft *r, const struct raft_msg *m);
 void election_on_vote_reply(struct raft *r, const struct raft_msg *m);
 bool election_may_campaign(const struct raft *r);
 void election_peer_lost(struct raft *r, node_id peer, bool refused);
+void election_after_own_pause(struct raft *r);
 
 /* ---- follow.c: taking entries from a leader ---- */
 

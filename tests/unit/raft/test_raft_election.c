@@ -374,6 +374,23 @@ static void test_F06_late_tick_ends_the_leadership(void **state)
 	solo_free(s);
 }
 
+/* All servers may have been paused, and then no other would campaign for a whole timeout. */
+static void test_paused_leader_campaigns_early_unless_succeeded(void **state)
+{
+	(void)state;
+	for (int has_successor = 0; has_successor <= 1; has_successor++) {
+		struct solo *s = solo_member(3, 0, 5);
+		solo_make_leader(s);
+		s->now_ms += 4500;
+		raft_tick(s->raft, s->now_ms);
+		if (has_successor)
+			solo_append(s, 2, solo_view(s).term + 1, 5, 1, 2, 0, 0);
+		solo_tick(s, 100);
+		assert_int_equal(solo_view(s).role, has_successor ? RAFT_FOLLOWER : RAFT_PRECANDIDATE);
+		solo_free(s);
+	}
+}
+
 /* A follower that was not running reads what came meanwhile before it campaigns. */
 static void test_late_tick_gives_a_follower_a_fresh_timeout(void **state)
 {
@@ -510,6 +527,7 @@ int main(void)
 		cmocka_unit_test(test_early_prevote_is_called_off),
 		cmocka_unit_test(test_leader_without_a_quorum_steps_down),
 		cmocka_unit_test(test_F06_late_tick_ends_the_leadership),
+		cmocka_unit_test(test_paused_leader_campaigns_early_unless_succeeded),
 		cmocka_unit_test(test_late_tick_gives_a_follower_a_fresh_timeout),
 		cmocka_unit_test(test_deadlines_alone_lead_to_a_campaign),
 		cmocka_unit_test(test_F04_slow_disk_ends_the_leadership),

@@ -3,8 +3,8 @@
 #include "base/clock.h"
 #include "fsm/serving/observed.h"
 
-/* A client behind a load balancer sends a copy of its heartbeat after a sixth of its timeout, which is one interval by
- * default. The wait is shorter than that. */
+/* A client behind a load balancer sends a copy of its heartbeat after a sixth of its timeout, which is at least one
+ * interval. The wait is shorter than that. */
 #define INTERVAL_DIVISOR 7
 #define WAIT_MAX_MS 500
 

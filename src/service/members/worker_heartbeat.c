@@ -152,7 +152,7 @@ static enum svc_verdict heartbeat_check(struct svc_task *t, struct store_txn *tx
 	if (t->write->entry.count == 1 && h->body.version == svc_worker_version(&x))
 		t->write->share_ms = svc_heartbeat_wait_ms(t, txn, &x.broker, &h->terms.timing);
 	/* A heartbeat without a digest may repeat one whose response was lost. The lease then looks fresh here, but the
-	 * worker has less than a second before it stops its shards. */
+	 * worker may have little time left before it stops its shards. */
 	if (h->body.shards_digest.len == 0 && t->write->share_ms > RETRY_WAIT_MAX_MS)
 		t->write->share_ms = RETRY_WAIT_MAX_MS;
 	return SVC_VERDICT_OK;

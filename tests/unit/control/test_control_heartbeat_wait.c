@@ -5,6 +5,7 @@
 #include "service/members/heartbeat_wait.h"
 
 #define DEFAULT_WAIT_MS 429 /* a seventh of 3 s */
+#define WORKER_WAIT_MS 143  /* a seventh of one second */
 
 static uint32_t wait_of_request(enum svc_op op, const char *id, const char *session, const char *body)
 {
@@ -79,7 +80,7 @@ static void test_repeated_heartbeat_of_a_worker_waits_briefly(void **state)
 
 	hear("123", 3);
 	snprintf(body, sizeof(body), "{\"version\":%s,\"shards_digest\":\"%s\"}", version, digest);
-	assert_int_equal(wait_of_request(SVC_WORKER_HEARTBEAT, id, session, body), DEFAULT_WAIT_MS);
+	assert_int_equal(wait_of_request(SVC_WORKER_HEARTBEAT, id, session, body), WORKER_WAIT_MS);
 	hear("123", 3); /* That response is lost, and the worker times out. */
 	snprintf(body, sizeof(body), "{\"version\":%s}", version);
 	assert_int_equal(wait_of_request(SVC_WORKER_HEARTBEAT, id, session, body), 100);

@@ -56,6 +56,7 @@ local TABLES = {
   { "liveness.Overrides", "liveness", "The built-in policy", "Parameter" },
   { "liveness.Evidence", "liveness", "The evidence", "Field |" },
   { "liveness.Slow", "liveness", "The evidence", "Field of `slow`" },
+  { "liveness.KeptOut", "liveness", "The evidence", "Field of `kept_out`" },
   { "liveness.StalledMove", "liveness", "The evidence", "Field of a stalled move" },
   { "liveness.LatestMeasure", "liveness", "The evidence", "Field of a measure" },
   { "liveness.Verdict", "liveness", "The verdict", "Field" },

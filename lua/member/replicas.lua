@@ -120,6 +120,9 @@ function replicas.fetched(p, id, leo, registration)
     return
   end
   local has_moved, is_first = leo ~= follower.leo, not follower.leo
+  if not is_first and leo > follower.leo and follower.caught_up and is_kept_out(p, id) then
+    follower.catch_up_s = math.max(follower.catch_up_s or 0, loop.now() - follower.caught_up)
+  end
   follower.leo, follower.registration = leo, registration
   note_position(p.lead, follower, has_moved, join_lag_of(p, id, registration))
   if is_kept_out(p, id) then
@@ -269,6 +272,41 @@ local function has_wait_grown(follower, lag, threshold)
   return false
 end
 
+---Returns whether the follower is kept out of a partition that acknowledges writes on the leader's disk alone.
+---@type fun(p: member.Partition, id: string): boolean?
+local function runs_without(p, id)
+  local lead = assert(p.lead)
+  return lead.in_sync_count == 1 and not lead.has_eligible and lead.high_watermark > 0 and is_kept_out(p, id)
+end
+
+-- No write waits for a follower that is kept out, so only these reports show veena whether it is still slow. Their
+-- position stays below the high watermark, because the follower is not pending, and veena must not add it to the
+-- in-sync set even if its floor has just been raised.
+---@param p member.Partition
+---@param follower table
+---@param report table
+---@param is_due boolean
+---@return table? report
+local function news_of_kept_out(p, follower, report, is_due)
+  local lag = lag_of(p.lead, follower)
+  local threshold = slow_s(p.node.session)
+  local has_become_long = has_wait_grown(follower, lag, threshold) and lag < 2 * threshold
+  local has_news = follower.catch_up_s ~= nil or lag >= threshold
+  if not (has_become_long or is_due and has_news) then
+    return nil
+  end
+  report.leo = math.min(report.leo, p.lead.high_watermark - 1)
+  if follower.catch_up_s and report.lag_ms then
+    local longest = math.max(lag, follower.catch_up_s)
+    report.lag_ms = math.floor(longest * 1000)
+    if longest < threshold then
+      report.in_sync = true
+    end
+  end
+  follower.catch_up_s = nil
+  return report
+end
+
 -- Returns the replica's own fields of a report, or nil if there is nothing to report.
 local function news_of(p, id)
   local lead, follower = p.lead, p.lead.followers[id]
@@ -304,6 +342,8 @@ local function news_of(p, id)
   elseif lead.pending[id] and not keeps_up(follower) then
     report.in_sync = false -- This raises the version, which ends the wait for the follower.
     return report
+  elseif runs_without(p, id) then
+    return news_of_kept_out(p, follower, report, is_due)
   elseif is_due and is_copying(lead, follower) then
     follower.reported_leo = follower.leo -- This shows that the copy advances, and cannot add the follower.
     return report
@@ -339,6 +379,8 @@ local function may_have_news(p)
   for id, follower in pairs(lead.followers) do
     if lead.pending[id] or lead.in_sync[id] and ((follower.leo or 0) < lead.leo or follower.seems_short) or
       not lead.in_sync[id] and (keeps_up(follower) or is_copying(lead, follower)) then
+      return true
+    elseif runs_without(p, id) and (follower.catch_up_s or not has_all(lead, follower)) then
       return true
     end
   end

@@ -198,10 +198,23 @@ local function record_refusal(report, intent)
   end
 end
 
+---Returns whether the rule `slow` has only changed the floor of a measure, to begin or end a trial. The report leaves
+---that out, because specs written for 0.6.0 compare the whole list of verdicts.
+---@type fun(run: veena.Run, intent: table): boolean
+local function is_trial_of_slow_broker(run, intent)
+  if intent.action ~= "set_aside" or intent.for_s == 0 or (intent.rule or "slow") ~= "slow" then
+    return false
+  end
+  local evidence = run.cluster:evidence()[intent.member]
+  return evidence ~= nil and evidence.set_aside.trials ~= nil
+end
+
 local function record_intent(run, intent)
   local report = run.report
   if intent.refused then
     record_refusal(report, intent)
+    return
+  elseif is_trial_of_slow_broker(run, intent) then
     return
   end
   if intent.action then

@@ -125,6 +125,9 @@ local function complete_evidence(cluster, member, given)
   evidence.silent_s = member.silent_s
   evidence.set_aside = copy(given.set_aside)
   evidence.set_aside.floor = is_for_slowness(given.set_aside) and given.set_aside.floor or 1 -- 1: it is not lowered.
+  if not is_for_slowness(given.set_aside) then
+    evidence.kept_out = nil -- The floor of the policy's own measure is not raised either.
+  end
   legacy.name_measure(cluster, evidence.set_aside)
   if given.slow then
     evidence.slow = copy(given.slow)

@@ -57,6 +57,9 @@ static const struct {
 	{ SVC_VIEW_FORMAT_5, "avoid", "rule" },
 	{ SVC_VIEW_FORMAT_5, "demote", "rule" },
 	{ SVC_VIEW_FORMAT_5, "set_aside", "rule floor moved_to" },
+	{ SVC_VIEW_FORMAT_6, "evidence", "slow_link kept_out" },
+	{ SVC_VIEW_FORMAT_6, "slow", "peer" },
+	{ SVC_VIEW_FORMAT_6, "set_aside", "trials" },
 };
 
 /* The values that the released commands know, and the safe replacement for any other. */

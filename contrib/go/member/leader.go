@@ -235,6 +235,19 @@ func (l *Leader) Fetched(id string, end int64, registration uint64) {
 	})
 }
 
+// findKeptOut marks the followers that are kept out, also those that are too slow to have fetched yet. It needs l.mu.
+func (l *Leader) findKeptOut() {
+	if len(l.replicas.inSync) > 1 {
+		return
+	}
+	for id, f := range l.replicas.followers {
+		f.isKeptOut = false
+		if floor := l.contacts.find(id).floor.Load(); floor > 0 {
+			l.replicas.keepOut(id, int(floor))
+		}
+	}
+}
+
 // Freeze stops writes until veena confirms that the move has ended, and returns the final log end. It fails with
 // [ErrNotLeader] if this broker does not know the move yet. A move that is not complete after 10 seconds is aborted.
 func (l *Leader) Freeze(ctx context.Context, moveID uint64) (end int64, err error) {

@@ -37,7 +37,12 @@ type follower struct {
 	wasShort     bool // below the high watermark in the last report, so veena avoids electing it
 	seemsShort   bool // the same, until veena has accepted a later report
 	wasSetAside  bool // since its process registered
+	isKeptOut    bool // It is set aside, and the partition does not need it.
 	wait         waitMeter
+
+	// While it is kept out: whether it has fetched a write since its last report, and the longest that one took.
+	hasAdvanced bool
+	catchUp     time.Duration
 
 	// The follower has everything that the leader had at caughtUpAt. Once it reaches mark, that holds for markAt.
 	caughtUpAt, markAt time.Duration
@@ -127,6 +132,9 @@ func (r *replicas) fetched(now time.Duration, id string, end int64, registration
 	}
 	// Fetching is not progress: a follower with a full disk fetches the same records forever.
 	hasAll, hasReachedMark := end >= r.end, f.hasFetched && end >= f.mark && end != f.end
+	if f.isKeptOut && end > f.end {
+		f.hasAdvanced, f.catchUp = true, atLeast(f.catchUp, now-f.caughtUpAt)
+	}
 	if hasAll {
 		f.caughtUpAt = now
 	} else if hasReachedMark {
@@ -142,7 +150,7 @@ func (r *replicas) fetched(now time.Duration, id string, end int64, registration
 	if hasAll || hasReachedMark || !f.hasFetched {
 		f.mark, f.markAt = r.end, now
 	}
-	f.end, f.registration, f.hasFetched = end, registration, true
+	f.end, f.registration, f.hasFetched, f.isKeptOut = end, registration, true, false
 }
 
 func (r *replicas) needsFollower(floor int) bool {
@@ -157,6 +165,7 @@ func (r *replicas) keepOut(id string, floor int) {
 	}
 	if !r.needsFollower(floor) {
 		r.followers[id].keepsUpUntil = 0
+		r.followers[id].isKeptOut = true
 	}
 }
 
@@ -292,11 +301,32 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 			}
 		case r.pending[id]:
 			add(id, f, new(bool)) // `in_sync: false` raises the version, which ends the wait for it.
+		case f.isKeptOut && r.protocol4 && len(r.inSync) == 1 && !r.hasEligible && r.highWatermark > 0:
+			// No write waits for this follower, so only these reports show veena whether it is still slow.
+			lag := r.lag(now, f)
+			hasBecomeLong := f.wait.hasGrown(lag, slow) && lag < 2*slow
+			if hasBecomeLong || isDue && (f.hasAdvanced || lag >= slow) {
+				add(id, f, nil)
+				f.describeKeptOut(&list[len(list)-1], atLeast(lag, f.catchUp), slow)
+			}
 		case isDue && f.end != f.reportedEnd && f.end < r.highWatermark:
 			add(id, f, nil) // This shows that a copy advances, and cannot add the follower.
 		}
 	}
 	return list
+}
+
+// describeKeptOut adds how quickly the follower fetches. It keeps the position below the high watermark, because the
+// follower is not pending, and veena must not add it to the in-sync set even if its floor has just been raised.
+func (f *follower) describeKeptOut(one *report, longestLag, slow time.Duration) {
+	if one.End >= one.HighWatermark {
+		one.End = one.HighWatermark - 1
+	}
+	*one.LagMs = longestLag.Milliseconds()
+	if keepsUp := f.hasAdvanced && longestLag < slow; keepsUp {
+		one.InSync = &keepsUp
+	}
+	f.hasAdvanced, f.catchUp = false, 0
 }
 
 // accepted records that veena has this report.

@@ -139,6 +139,7 @@ func (m *Member) sendReports(ctx context.Context) {
 						l.replicas.writeTime = atLeast(l.replicas.writeTime, now-l.writingSince)
 					}
 					if !l.lostData {
+						l.findKeptOut()
 						l.replicas.addAwaited(now, awaited)
 						reports = append(reports, l.replicas.reports(now, status.heartbeat, atLeast(status.lease/9, time.Second))...)
 					}

@@ -99,3 +99,43 @@ func TestWriteCountsOnlyAPauseWithinItsLeadership(t *testing.T) {
 		}
 	}
 }
+
+// reportsOfKeptOut writes once a second for nine seconds. The follower b2 is kept out, and takes that long for a fetch.
+func reportsOfKeptOut(fetchTime time.Duration) (list []report) {
+	r := leadWithB2(false)
+	r.minInSync, r.pending = 1, map[string]bool{}
+	r.keepOut("b2", 1)
+	var fetchEnd int64
+	var doneAt time.Duration
+	for now := reportInterval; now <= 9*time.Second; now += reportInterval {
+		if now%time.Second == 0 {
+			r.appended(now, r.end+1)
+		}
+		if doneAt == 0 && fetchEnd < r.end {
+			fetchEnd, doneAt = r.end, now+fetchTime
+		}
+		if doneAt > 0 && now >= doneAt {
+			doneAt = 0
+			r.fetched(now, "b2", fetchEnd, 1)
+			r.keepOut("b2", 1)
+		}
+		r.advance(now)
+		list = append(list, r.reports(now, 3*time.Second, time.Second)...)
+	}
+	return list
+}
+
+func TestKeptOutFollowerIsReportedButCannotBeAdded(t *testing.T) {
+	for fetchTime, keepsUp := range map[time.Duration]bool{0: true, 3500 * time.Millisecond: false} {
+		list := reportsOfKeptOut(fetchTime)
+		if len(list) < 3 {
+			t.Errorf("fetches of %v: only %d reports", fetchTime, len(list))
+		}
+		for _, one := range list {
+			saysKeepsUp := one.InSync != nil && *one.InSync
+			if one.End >= one.HighWatermark || saysKeepsUp != keepsUp || (*one.LagMs < 1000) != keepsUp {
+				t.Errorf("fetches of %v: reported %+v with a lag of %d ms", fetchTime, one, *one.LagMs)
+			}
+		}
+	}
+}

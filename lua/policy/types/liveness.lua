@@ -44,6 +44,8 @@ local LIVENESS = [[
 ---@field accused boolean another broker cannot reach it
 ---@field accuses boolean it cannot reach the leader of some partition
 ---@field slow? liveness.Slow
+---@field slow_link? liveness.SlowLink
+---@field kept_out? liveness.KeptOut a partition has one in-sync replica because this broker is set aside
 ---@field stalled_moves liveness.StalledMove[]
 ---@field delay liveness.LatestMeasure
 ---@field avoid liveness.LatestMeasure
@@ -59,6 +61,16 @@ local LIVENESS = [[
 ---@field spell_age_s number
 ---@field shared boolean most replicas of that partition are slow
 ---@field came_from? string the replica that was set aside just before
+---@field peer? string the other broker, if all of the waits are between the two
+
+---@class liveness.SlowLink: liveness.Slow
+---@field peer string the broker at the other end
+---@field avoidable boolean a partition that has both ends can spare this one
+
+---@class liveness.KeptOut
+---@field lag_s number its last long lag, or 0 if none is known
+---@field lag_age_s number the time for which no long lag has been reported
+---@field keeps_up_s? number since it first fetched a write quickly, after that lag
 
 ---@class liveness.StalledMove
 ---@field topic string
@@ -80,6 +92,7 @@ local LIVENESS = [[
 ---@field waived? boolean of `delay`
 ---@field floor? integer of `set_aside`
 ---@field moved_to? string of `set_aside`
+---@field trials? integer of `set_aside`: how often its floor has been raised
 
 ---@class liveness.Verdict
 ---@field dead? boolean false overrules the later rules

@@ -10,7 +10,7 @@
 struct run {
 	const struct reviews *all;
 	struct policy_subjects subjects; /* in the order of the reviews */
-	bool *is_unseen;                 /* It is dead, and the policy has no rule for it. */
+	bool *is_unseen;                 /* The policy has no rule for it, or sees no evidence. */
 };
 
 /* The stack of run_reviews and of decide_member. The table at AT_PARTS is the result of `open` in engine/liveness.lua.
@@ -65,11 +65,13 @@ static LUA_JUMPS int decide_member(lua_State *L)
 	const size_t i = (size_t)(run->subjects.current - run->subjects.items);
 	struct review *r = &run->all->items[i];
 	const bool is_dead = (run->all->parts & REVIEW_DEAD) && liveness_is_dead(r->evidence.member);
+	/* The member was selected before the policy was loaded. One with its own `review` sees no slow links. */
+	const bool is_hidden = !is_dead && r->evidence.link.cause && !evidence_is_suspect(run->all->view, &r->evidence);
 	/* A removal is final, so a version that the operator has replaced never decides on one. */
 	if (is_dead && !run->subjects.is_fallback && push_part(L, "decide_dead")) {
 		const struct verdict_reader reader = call_rules(L, run, r);
 		liveness_read_removal(L, &reader, r);
-	} else if (is_dead && !run->all->always_judges) {
+	} else if ((is_dead || is_hidden) && !run->all->always_judges) {
 		run->is_unseen[i] = true;
 	} else {
 		decide_suspect(L, run, r);

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "control/controllers/controllers.h"
 #include "fsm/members/members.h"
+#include "fsm/reports/kept_out.h"
 #include "model/commands.h"
 #include "model/entry.h"
 
@@ -72,6 +73,23 @@ size_t liveness_log_measures(const struct review *r)
 	return count;
 }
 
+/* The waits that bring the floor down to one are the broker's first lag. A floor that goes up again begins a trial. */
+static void note_floor(const struct cluster_view *v, const struct review *r)
+{
+	const struct liveness_measure *m = &r->measures[MEASURE_SET_ASIDE];
+	const struct fsm_observed *before = &r->evidence.member->observed;
+	struct fsm_kept_out news = { .measure_ms = r->next.liveness.measures[MEASURE_SET_ASIDE].since_ms };
+	if (!m->is_intent || m->refused || !fsm_withholds(&r->next, WITHHOLD_IN_SYNC))
+		return;
+	if (fsm_stated_floor(&r->next) == 1) {
+		news.lag_ms = r->evidence.slow.lag_ms;
+		news.lag_at_ms = v->steady_ms;
+	} else if (fsm_withholds(before, WITHHOLD_IN_SYNC) && fsm_stated_floor(before) == 1) {
+		news.trials = 1;
+	}
+	fsm_note_kept_out(v->reports, r->dead.member, news);
+}
+
 /* Each of these returns false if no more can be proposed now. */
 static bool propose(struct passes *p, struct review *r)
 {
@@ -80,6 +98,7 @@ static bool propose(struct passes *p, struct review *r)
 	if (!heard || p->outstanding >= PASS_PROPOSALS_MAX)
 		return false;
 	const size_t measures = liveness_log_measures(r);
+	note_floor(&p->lane.lv.view, r);
 	/* A stopped broker's status is already dead, so only its record can show the verdict. */
 	const bool gives_up = r->dead.yes && r->evidence.member->awaits_verdict;
 	const bool changes_record = update_reason(&p->lane.lv.view, r) || measures > 0 || gives_up;

@@ -5,6 +5,7 @@
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
 #include "fsm/partitions/facts.h"
+#include "fsm/reports/kept_out.h"
 
 #define DEFAULT_WAIT_PERIODS 0.3 /* How long writes wait for a slow member, in failover_after_s. */
 #define SLOW_PARTITIONS_MAX 32
@@ -81,14 +82,25 @@ static void put(struct spec_cluster *c, struct fsm_report_key key, const void *v
 	(void)fsm_reports_put(c->view.reports, key, value, len, c->view.reports_ms);
 }
 
-static void note_wait(struct spec_cluster *c, struct str id, struct fsm_wait wait)
+static uint64_t period_ms(const struct spec_cluster *c)
 {
-	const uint64_t period_ms = (uint64_t)c->view.settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
-	const uint64_t default_ms = (uint64_t)(DEFAULT_WAIT_PERIODS * (double)period_ms);
-	wait.leader = wait.replica = id;
-	if (wait.lag_ms == 0)
-		wait.lag_ms = default_ms > 1000 ? default_ms : 1000;
-	fsm_note_wait(c->view.reports, &wait, period_ms);
+	return (uint64_t)c->view.settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
+}
+
+static uint64_t lag_or_default(const struct spec_cluster *c, uint64_t lag_ms)
+{
+	const uint64_t default_ms = (uint64_t)(DEFAULT_WAIT_PERIODS * (double)period_ms(c));
+	if (lag_ms > 0)
+		return lag_ms;
+	return default_ms > 1000 ? default_ms : 1000;
+}
+
+static void note_wait(struct spec_cluster *c, struct str leader, struct str replica, struct fsm_wait wait)
+{
+	wait.leader = leader;
+	wait.replica = replica;
+	wait.lag_ms = lag_or_default(c, wait.lag_ms);
+	fsm_note_wait(c->view.reports, &wait, period_ms(c));
 }
 
 static void note_partition_wait(struct spec_cluster *c, struct str id, const struct fsm_partition *p,
@@ -97,7 +109,7 @@ static void note_partition_wait(struct spec_cluster *c, struct str id, const str
 	wait.topic = p->at.topic;
 	wait.partition = (uint32_t)p->at.partition;
 	wait.set = &p->set;
-	note_wait(c, id, wait);
+	note_wait(c, id, id, wait);
 }
 
 /* Finds the member's next replicated partition after `p`, or its first one if `p` is zeroed. */
@@ -113,6 +125,19 @@ static bool next_partition(const struct cluster_view *v, struct str id, struct f
 		        fsm_replicas_find(&p->set, id);
 	fsm_place_close(&it);
 	return found;
+}
+
+/* A slow member also lags where no write waits for it. */
+static void note_lag(struct spec_cluster *c, const struct fsm_member *m, uint64_t lag_ms)
+{
+	const struct fsm_wait lag = { .lag_ms = lag_or_default(c, lag_ms) };
+	if (!fsm_withholds(&m->observed, WITHHOLD_IN_SYNC) || !fsm_wait_is_long(&lag, period_ms(c)))
+		return;
+	fsm_note_kept_out(
+	    c->view.reports, m->id,
+	    (struct fsm_kept_out){ .measure_ms = m->observed.liveness.measures[MEASURE_SET_ASIDE].since_ms,
+	                           .lag_ms = lag.lag_ms,
+	                           .lag_at_ms = c->view.steady_ms });
 }
 
 /* Writes wait on each of the member's partitions, which shows whose spell they continue. The evidence names the one
@@ -135,6 +160,7 @@ void spec_step_slow(struct spec_cluster *c, const struct cluster_view *from, str
 	}
 	if (count > 0)
 		note_partition_wait(c, id, &first, wait);
+	note_lag(c, fsm_members_find(from->members, id), wait.lag_ms);
 }
 
 /* A member without a session cannot register again. Its resignations have the same effect on the partitions, and count
@@ -211,10 +237,11 @@ void spec_apply_measure(lua_State *L, struct spec_cluster *c)
 
 /* The facts that the core derives from the other members and the partitions are accepted, and derived again. */
 
-static LUA_JUMPS void read_measure(lua_State *L, struct spec_cluster *c, struct fsm_observed *o, enum measure_kind kind)
+static LUA_JUMPS void read_measure(lua_State *L, struct spec_cluster *c, struct fsm_observed *o, enum measure_kind kind,
+                                   struct fsm_kept_out *kept_out)
 {
 	static const char *const fields[] = { "active", "count", "age_s",  "for_s",    "lifted", "reason",
-		                              "rule",   "floor", "waived", "moved_to", NULL };
+		                              "rule",   "floor", "waived", "moved_to", "trials", NULL };
 	struct measure *m = &o->liveness.measures[kind];
 	if (!push_table(L, c, fsm_measure_names[kind], fields))
 		return;
@@ -223,8 +250,10 @@ static LUA_JUMPS void read_measure(lua_State *L, struct spec_cluster *c, struct 
 	m->lifted = get_flag(L, "lifted");
 	m->reason = get_text(L, c, "reason");
 	m->rule = get_rule(L, c, "rule");
-	if (kind == MEASURE_SET_ASIDE)
+	if (kind == MEASURE_SET_ASIDE) {
 		o->liveness.floor_is_one = get_number(L, "floor", SET_ASIDE_FLOOR_DEFAULT) == 1;
+		kept_out->trials = (uint64_t)get_number(L, "trials", 0);
+	}
 	if (kind != MEASURE_DELAY || get_ms(L, "for_s") > 0) {
 		const double for_s =
 		    get_number(L, "for_s", is_active ? (double)c->view.settings[FSM_SETTING_FAILOVER_AFTER_S] : 0);
@@ -240,12 +269,16 @@ static LUA_JUMPS void read_measure(lua_State *L, struct spec_cluster *c, struct 
 	lua_pop(L, 1);
 }
 
-static LUA_JUMPS void read_slow(lua_State *L, struct spec_cluster *c, struct str id)
+/* Reads `slow` or `slow_link`. The waits for a link go both ways. */
+static LUA_JUMPS void read_waits(lua_State *L, struct spec_cluster *c, struct str id, bool is_link)
 {
-	static const char *const fields[] = { "wait_s",      "age_s",  "for_s",     "topic", "partition",
-		                              "spell_age_s", "shared", "came_from", NULL };
-	if (!push_table(L, c, "slow", fields))
+	static const char *const fields[] = { "wait_s", "age_s",     "for_s", "topic",     "partition", "spell_age_s",
+		                              "shared", "came_from", "peer",  "avoidable", NULL };
+	if (!push_table(L, c, is_link ? "slow_link" : "slow", fields))
 		return;
+	const struct str peer = get_text(L, c, "peer");
+	if (is_link && !peer.len)
+		luaL_error(L, "slow_link needs `peer`, the id of the broker at the other end");
 	struct fsm_wait wait = { .topic = get_text(L, c, "topic"),
 		                 .partition = (uint32_t)get_number(L, "partition", 0) };
 	wait.lag_ms = get_ms(L, "wait_s");
@@ -254,7 +287,20 @@ static LUA_JUMPS void read_slow(lua_State *L, struct spec_cluster *c, struct str
 	wait.spell_ms = time_ago(&c->view, get_number(L, "spell_age_s", -1));
 	if (wait.spell_ms == 0)
 		wait.spell_ms = wait.first_ms;
-	note_wait(c, id, wait);
+	note_wait(c, peer.len ? peer : id, id, wait);
+	if (is_link)
+		note_wait(c, id, peer, wait);
+	lua_pop(L, 1);
+}
+
+static LUA_JUMPS void read_kept_out(lua_State *L, struct spec_cluster *c, struct fsm_kept_out *out)
+{
+	static const char *const fields[] = { "lag_s", "lag_age_s", "keeps_up_s", NULL };
+	if (!push_table(L, c, "kept_out", fields))
+		return;
+	out->lag_ms = get_ms(L, "lag_s");
+	out->lag_at_ms = time_ago(&c->view, get_number(L, "lag_age_s", -1));
+	out->keeps_up_since_ms = time_ago(&c->view, get_number(L, "keeps_up_s", -1));
 	lua_pop(L, 1);
 }
 
@@ -285,10 +331,11 @@ static LUA_JUMPS void read_stalled_move(lua_State *L, struct spec_cluster *c)
 
 static LUA_JUMPS void read_member(lua_State *L, struct spec_cluster *c)
 {
-	static const char *const fields[] = { "silent_s",  "failures", "failure_age_s", "restart_age_s", "crash_age_s",
-		                              "accused",   "accuses",  "slow",          "stalled_moves", "delay",
-		                              "avoid",     "demote",   "set_aside",     "stopped",       "needed",
-		                              "last_rule", NULL };
+	static const char *const fields[] = {
+		"silent_s", "failures",      "failure_age_s", "restart_age_s", "crash_age_s", "accused",   "accuses",
+		"slow",     "stalled_moves", "delay",         "avoid",         "demote",      "set_aside", "stopped",
+		"needed",   "last_rule",     "slow_link",     "kept_out",      NULL
+	};
 	const struct fsm_member *m =
 	    lua_istable(L, -1) ? fsm_members_find_any(c->view.members, get_text(L, c, "id")) : NULL;
 	if (!m)
@@ -305,11 +352,16 @@ static LUA_JUMPS void read_member(lua_State *L, struct spec_cluster *c)
 	o.liveness.crashed_ms = time_ago(&c->view, get_number(L, "crash_age_s", -1));
 	o.liveness.is_given_up = is_given_up;
 	o.liveness.rule = get_rule(L, c, "last_rule");
+	struct fsm_kept_out kept_out = { 0 };
 	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++)
-		read_measure(L, c, &o, kind);
+		read_measure(L, c, &o, kind, &kept_out);
+	read_kept_out(L, c, &kept_out);
+	kept_out.measure_ms = o.liveness.measures[MEASURE_SET_ASIDE].since_ms;
+	fsm_note_kept_out(c->view.reports, m->id, kept_out);
 	fsm_add_withhold(&c->builder, m->id, &o, false);
 	put(c, fsm_member_key(FSM_REPORT_ACCUSATIONS, m->id), &accusations, sizeof(accusations));
-	read_slow(L, c, m->id);
+	read_waits(L, c, m->id, false);
+	read_waits(L, c, m->id, true);
 	spec_each(L, c, lua_gettop(L), "stalled_moves", read_stalled_move);
 }
 

@@ -4,6 +4,7 @@
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "fsm/reports/kept_out.h"
 
 #define MEASURES_FORGOTTEN_MS (6 * 3600 * 1000)
 
@@ -22,14 +23,19 @@ static int compare_moves(const void *a, const void *b)
 struct evidence_sources evidence_read_sources(const struct cluster_view *v, struct arena *arena)
 {
 	const uint64_t period_ms = (uint64_t)v->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
-	const struct fsm_wait_query q = { v->members, v->steady_ms, period_ms, .skips_links = true,
-		                          .with_ended = true };
+	const struct fsm_wait_query q = { v->members, v->steady_ms, period_ms, .with_ended = true };
 	struct evidence_sources s = { 0 };
 	const size_t count = fsm_list_waits(v->reports, q, arena, &s.waits);
+	if (count > 0)
+		s.links = arena_alloc(arena, count * sizeof(*s.links));
 	/* No measure could relieve an unreplicated partition, so only health reports its slow writes. */
-	for (size_t i = 0; i < count; i++)
-		if (!s.waits[i].is_unreplicated)
-			s.waits[s.wait_count++] = s.waits[i];
+	for (size_t i = 0; i < count; i++) {
+		const struct fsm_wait w = s.waits[i];
+		if (w.is_link && !w.has_ended)
+			s.links[s.link_count++] = w;
+		else if (!w.is_link && !w.is_unreplicated)
+			s.waits[s.wait_count++] = w;
+	}
 	s.move_count = stalled_moves_list(v, arena, &s.moves);
 	if (s.move_count > 1)
 		qsort(s.moves, s.move_count, sizeof(*s.moves), compare_moves);
@@ -72,6 +78,9 @@ struct evidence evidence_of(const struct cluster_view *v, const struct evidence_
 		(void)fsm_reports_get(v->reports, fsm_member_key(FSM_REPORT_ACCUSATIONS, m->id), &e.accusations,
 		                      v->reports_ms);
 	e.slow = evidence_merge_waits(from, m, UINT64_MAX);
+	for (size_t i = 0; i < from->link_count; i++)
+		if (from->links[i].cause == m)
+			merge_wait(&e.link, &from->links[i]);
 	for (size_t i = 0; i < from->move_count; i++)
 		if (str_eq(from->moves[i].move.target, m->id) && e.move_count++ == 0)
 			e.moves = &from->moves[i];
@@ -85,12 +94,18 @@ double evidence_silence_floor_s(const struct cluster_view *v)
 	return (double)(failover_s < dead_s ? failover_s : dead_s);
 }
 
+/* A policy with its own `review` predates the evidence of links, and may act on any verdict of the built-in rules. */
+static bool shows_link(const struct cluster_view *v, const struct evidence *e)
+{
+	return e->link.cause && !v->in_review;
+}
+
 bool evidence_is_suspect(const struct cluster_view *v, const struct evidence *e)
 {
 	const struct fsm_observed *o = &e->member->observed;
 	const bool is_silent = e->silent_s > 0 && e->silent_s >= evidence_silence_floor_s(v);
-	bool is_suspect = is_silent || e->slow.cause || e->move_count || o->failures || e->accusations.accused ||
-	                  e->accusations.accuses;
+	bool is_suspect = is_silent || e->slow.cause || shows_link(v, e) || e->move_count || o->failures ||
+	                  e->accusations.accused || e->accusations.accuses;
 	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++)
 		is_suspect |= fsm_measure_is_active(o, kind);
 	return (e->member->alive || e->member->awaits_verdict) && is_suspect;
@@ -131,9 +146,10 @@ static void write_member_id(struct json_writer *w, const char *name, const struc
 		json_field_str(w, name, m->id);
 }
 
-static void write_measure(struct json_writer *w, const struct cluster_view *v, const struct fsm_observed *o,
+static void write_measure(struct json_writer *w, const struct cluster_view *v, const struct fsm_member *member,
                           enum measure_kind kind, const struct peer_facts *peers)
 {
+	const struct fsm_observed *o = &member->observed;
 	const struct measure *m = &o->liveness.measures[kind];
 	const uint32_t count = evidence_count_measures(v, o, kind);
 	json_key(w, fsm_measure_names[kind]);
@@ -153,23 +169,59 @@ static void write_measure(struct json_writer *w, const struct cluster_view *v, c
 	if (kind == MEASURE_SET_ASIDE && count > 0) {
 		json_field_u64(w, "floor", fsm_stated_floor(o));
 		write_member_id(w, "moved_to", peers->moved_to);
+		const uint64_t trials = fsm_get_kept_out(v->reports, member).trials;
+		if (trials > 0)
+			json_field_u64(w, "trials", trials);
 	}
 	json_end_object(w);
 }
 
-static void write_slow(struct json_writer *w, const struct cluster_view *v, const struct fsm_wait *slow,
-                       const struct peer_facts *peers)
+static void write_wait_fields(struct json_writer *w, const struct cluster_view *v, const struct fsm_wait *slow,
+                              const struct wait_facts *facts)
 {
-	json_key(w, "slow");
-	json_begin_object(w);
 	write_span(w, "wait_s", 0, slow->lag_ms);
 	write_span(w, "age_s", slow->first_ms, v->steady_ms);
 	write_span(w, "for_s", slow->first_ms, slow->last_ms);
 	write_span(w, "spell_age_s", slow->spell_ms, v->steady_ms);
 	json_field_str(w, "topic", slow->topic);
 	json_field_u64(w, "partition", slow->partition);
-	json_field_bool(w, "shared", peers->is_slowness_shared);
-	write_member_id(w, "came_from", peers->came_from);
+	json_field_bool(w, "shared", facts->is_shared);
+	write_member_id(w, "came_from", facts->came_from);
+	if (slow->is_link || (slow->involved == 1 && !str_eq(slow->leader, slow->replica)))
+		json_field_str(w, "peer", fsm_wait_other_end(slow));
+}
+
+static void write_waits(struct json_writer *w, const struct cluster_view *v, const struct evidence *e,
+                        const struct peer_facts *peers)
+{
+	if (e->slow.cause) {
+		json_key(w, "slow");
+		json_begin_object(w);
+		write_wait_fields(w, v, &e->slow, &peers->slow);
+		json_end_object(w);
+	}
+	if (shows_link(v, e)) {
+		json_key(w, "slow_link");
+		json_begin_object(w);
+		write_wait_fields(w, v, &e->link, &peers->link);
+		json_field_bool(w, "avoidable", peers->can_avoid_link);
+		json_end_object(w);
+	}
+}
+
+/* A new Raft leader has yet to receive the reports of a broker's lag, so it counts from its election. */
+static void write_kept_out(struct json_writer *w, const struct cluster_view *v, const struct fsm_member *m)
+{
+	const struct fsm_kept_out known = fsm_get_kept_out(v->reports, m);
+	const uint64_t lag_at_ms = known.lag_at_ms ? known.lag_at_ms : known.measure_ms;
+	const uint64_t age_ms = v->steady_ms > lag_at_ms ? v->steady_ms - lag_at_ms : 0;
+	const uint64_t leads_ms = (uint64_t)(v->leader_for_s * 1000);
+	json_key(w, "kept_out");
+	json_begin_object(w);
+	write_span(w, "lag_s", 0, known.lag_ms);
+	write_span(w, "lag_age_s", 0, age_ms < leads_ms ? age_ms : leads_ms);
+	if (known.keeps_up_since_ms)
+		write_span(w, "keeps_up_s", known.keeps_up_since_ms, v->steady_ms);
 	json_end_object(w);
 }
 
@@ -219,15 +271,16 @@ void evidence_write(struct json_writer *w, const struct cluster_view *v, const s
 		json_field_str(w, "last_rule", o->liveness.rule);
 	json_field_bool(w, "accused", e->accusations.accused);
 	json_field_bool(w, "accuses", e->accusations.accuses);
-	if (e->slow.cause)
-		write_slow(w, v, &e->slow, &peers);
+	write_waits(w, v, e, &peers);
+	if (peers.is_kept_out)
+		write_kept_out(w, v, e->member);
 	json_key(w, "stalled_moves");
 	json_begin_array(w);
 	for (size_t i = 0; i < e->move_count; i++)
 		write_move(w, &e->moves[i]);
 	json_end_array(w);
 	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++)
-		write_measure(w, v, o, kind, &peers);
+		write_measure(w, v, e->member, kind, &peers);
 	json_end_object(w);
 }
 

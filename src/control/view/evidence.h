@@ -12,8 +12,9 @@
 /* The measurements that are not stored by member. Read them once for all members. */
 struct evidence_sources {
 	struct fsm_wait *waits; /* Those of replicated partitions, including the runs that have just ended. */
+	struct fsm_wait *links; /* The current waits that a slow link explains. They are not among `waits`. */
 	struct stalled_move *moves;
-	size_t wait_count, move_count;
+	size_t wait_count, link_count, move_count;
 };
 /* A server whose broker has stopped is still a running member. */
 static inline bool evidence_is_stopped(const struct fsm_member *m)
@@ -32,6 +33,7 @@ struct evidence {
 	double silent_s;
 	struct accusations accusations;
 	struct fsm_wait slow;       /* All waits that it causes, merged. `cause` is NULL if there is none. */
+	struct fsm_wait link;       /* The same for a slow link, if the member is the end to set aside. */
 	struct stalled_move *moves; /* Those whose target it is. */
 	size_t move_count;
 	struct evidence_sources sources;
@@ -43,10 +45,16 @@ struct fsm_wait evidence_merge_waits(const struct evidence_sources *from, const 
                                      uint64_t since_ms);
 
 /* evidence_peers.c: what a broker's partitions and their other replicas show about it. */
+struct wait_facts {
+	bool is_shared;
+	const struct fsm_member *came_from;
+};
 struct peer_facts {
 	struct opt_bool is_needed;
-	bool is_slowness_shared;
-	const struct fsm_member *came_from, *moved_to;
+	struct wait_facts slow, link;
+	bool can_avoid_link; /* A partition that has both ends of the slow link can spare the broker. */
+	bool is_kept_out;    /* A partition has one in-sync replica because the broker is set aside. */
+	const struct fsm_member *moved_to;
 };
 struct peer_facts evidence_compare_with_peers(const struct cluster_view *v, const struct evidence *e);
 

@@ -4,6 +4,7 @@
  * has just crashed or is set aside. */
 #include "control/view/evidence.h"
 #include "fsm/partitions/facts.h"
+#include "fsm/reports/kept_out.h"
 #include "fsm/serving/former.h"
 
 #define PARTITIONS_MAX 100
@@ -13,7 +14,7 @@ struct subject {
 	const struct cluster_view *view;
 	const struct evidence *evidence;
 	uint64_t period_ms;
-	struct str other; /* for is_led_by_other */
+	struct str other; /* for is_led_by_other and can_avoid_link */
 };
 
 typedef bool partition_test(const struct subject *s, const struct fsm_partition *p);
@@ -69,6 +70,16 @@ static bool can_spare(const struct subject *s, const struct fsm_partition *p, ui
 static bool needs_broker(const struct subject *s, const struct fsm_partition *p)
 {
 	return !can_spare(s, p, SET_ASIDE_FLOOR_DEFAULT);
+}
+
+static bool can_avoid_link(const struct subject *s, const struct fsm_partition *p)
+{
+	return fsm_replicas_find(&p->set, s->other) && !needs_broker(s, p);
+}
+
+static bool keeps_broker_out(const struct subject *s, const struct fsm_partition *p)
+{
+	return fsm_is_kept_out_of(s->evidence->member, &p->set);
 }
 
 static bool is_assigned(const struct cluster_view *v, struct str id)
@@ -186,16 +197,34 @@ static const struct fsm_member *find_destination(const struct subject *s)
 	return NULL;
 }
 
+static struct wait_facts compare_waits(const struct subject *s)
+{
+	const struct fsm_replicas waiting = replicas_of(s->view, &s->evidence->slow);
+	return (struct wait_facts){ is_slowness_shared(s, &waiting), find_origin(s, &waiting) };
+}
+
+/* The waits for a link are compared with the peers' as if they were waits for the broker. */
+static void compare_link(struct subject s, struct peer_facts *facts)
+{
+	struct evidence as_slow = *s.evidence;
+	as_slow.slow = as_slow.link;
+	s.evidence = &as_slow;
+	s.other = fsm_wait_other_end(&as_slow.link);
+	facts->link = compare_waits(&s);
+	facts->can_avoid_link = any_partition(&s, can_avoid_link);
+}
+
 struct peer_facts evidence_compare_with_peers(const struct cluster_view *v, const struct evidence *e)
 {
 	const struct subject s = { v, e, .period_ms = (uint64_t)v->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000 };
 	struct peer_facts facts = { .is_needed = find_need(&s) };
-	if (e->slow.cause) {
-		const struct fsm_replicas waiting = replicas_of(v, &e->slow);
-		facts.is_slowness_shared = is_slowness_shared(&s, &waiting);
-		facts.came_from = find_origin(&s, &waiting);
-	}
-	if (is_set_aside(e->member))
+	if (e->slow.cause)
+		facts.slow = compare_waits(&s);
+	if (e->link.cause)
+		compare_link(s, &facts);
+	if (is_set_aside(e->member)) {
 		facts.moved_to = find_destination(&s);
+		facts.is_kept_out = fsm_stated_floor(&e->member->observed) == 1 && any_partition(&s, keeps_broker_out);
+	}
 	return facts;
 }

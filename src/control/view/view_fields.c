@@ -24,10 +24,11 @@
 /* docs/reference/liveness.md describes these. */
 #define EVIDENCE_FIELDS                                                                                                \
 	"silent_s stopped needed failures failure_age_s restart_age_s crash_age_s accused accuses slow stalled_moves " \
-	"delay avoid demote set_aside last_rule"
-#define SLOW_FIELDS "wait_s topic partition age_s for_s spell_age_s shared came_from"
+	"delay avoid demote set_aside last_rule slow_link kept_out"
+#define SLOW_FIELDS "wait_s topic partition age_s for_s spell_age_s shared came_from peer"
+#define KEPT_OUT_FIELDS "lag_s lag_age_s keeps_up_s"
 #define STALLED_MOVE_FIELDS "topic partition source idle_s attempts certain blame"
-#define MEASURE_FIELDS "active count age_s for_s reason rule lifted waived floor moved_to"
+#define MEASURE_FIELDS "active count age_s for_s reason rule lifted waived floor moved_to trials"
 
 #define NAME_MAX_BYTES 32
 #define SUGGESTION_WORK 100
@@ -199,6 +200,10 @@ void view_watch_evidence(lua_State *L, const struct cluster_view *v)
 	luaL_checkstack(L, LUA_MINSTACK, NULL);
 	push_field(L, evidence, "slow");
 	watch_fields(L, "evidence.slow", SLOW_FIELDS);
+	push_field(L, evidence, "slow_link");
+	watch_fields(L, "evidence.slow_link", SLOW_FIELDS " avoidable");
+	push_field(L, evidence, "kept_out");
+	watch_fields(L, "evidence.kept_out", KEPT_OUT_FIELDS);
 	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++) {
 		push_field(L, evidence, fsm_measure_names[kind]);
 		watch_fields(L, "a measure in the evidence", MEASURE_FIELDS);

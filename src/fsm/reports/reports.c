@@ -120,8 +120,8 @@ static void erase(struct fsm_reports *r, struct report **link)
 static bool is_expired(const struct report *e, int64_t now_ms)
 {
 	const bool is_stats = e->key.kind == FSM_REPORT_MEMBER_STATS || e->key.kind == FSM_REPORT_PARTITION_STATS;
-	const bool is_updated_in_place =
-	    e->key.kind == FSM_REPORT_DISK || e->key.kind == FSM_REPORT_STALL || e->key.kind == FSM_REPORT_REFUSALS;
+	const bool is_updated_in_place = e->key.kind == FSM_REPORT_DISK || e->key.kind == FSM_REPORT_STALL ||
+	                                 e->key.kind == FSM_REPORT_REFUSALS || e->key.kind == FSM_REPORT_KEPT_OUT;
 	return !is_updated_in_place && now_ms - e->at_ms > (is_stats ? FSM_STATS_TTL_MS : FSM_REPORT_TTL_MS);
 }
 

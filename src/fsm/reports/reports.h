@@ -30,6 +30,7 @@ enum fsm_report_kind {
 	FSM_REPORT_LEARNING,     /* whether a member learns the servers' addresses */
 	FSM_REPORT_CHURN,        /* how often the rebalance has changed a partition lately */
 	FSM_REPORT_CHURN_ALARM,  /* one for the cluster: struct fsm_churn_alarm */
+	FSM_REPORT_KEPT_OUT,     /* struct fsm_kept_out */
 	/* Only the test kit stores these, since its clusters have neither brokers nor a past. */
 	FSM_REPORT_MEMBER_HISTORY,
 	FSM_REPORT_PARTITION_HISTORY,

@@ -105,9 +105,14 @@ static void update_pairs(void *pairs, const void *arg)
 	p->reported.spell_ms = n->wait->spell_ms ? n->wait->spell_ms : find_spell(pairs, p, n);
 }
 
+bool fsm_wait_is_long(const struct fsm_wait *wait, uint64_t period_ms)
+{
+	return wait->lag_ms >= (wait->is_sampled ? SAMPLING_MS : SLOW_MIN_MS) && wait->lag_ms >= period_ms / 10;
+}
+
 void fsm_note_wait(struct fsm_reports *r, const struct fsm_wait *wait, uint64_t period_ms)
 {
-	if (wait->lag_ms >= (wait->is_sampled ? SAMPLING_MS : SLOW_MIN_MS) && wait->lag_ms >= period_ms / 10)
+	if (fsm_wait_is_long(wait, period_ms))
 		fsm_reports_update(r, key, PAIRS_MAX * sizeof(struct pair), update_pairs,
 		                   &(struct note){ wait, period_ms });
 }
@@ -156,6 +161,17 @@ static bool is_one_link(const struct pair *pairs, const struct fsm_wait_query *q
 	return false;
 }
 
+/* Writes recover without either end of a slow link, so both directions must name the same one. That is the end that is
+ * already set aside, or else the one whose id sorts last, which every Raft leader chooses alike. */
+static const struct fsm_member *choose_end(const struct fsm_wait_query *q, const struct fsm_wait *w)
+{
+	const struct fsm_member *leader = fsm_members_find(q->members, w->leader);
+	const struct fsm_member *replica = fsm_members_find(q->members, w->replica);
+	if (is_set_aside(leader) != is_set_aside(replica))
+		return is_set_aside(leader) ? leader : replica;
+	return str_cmp(w->leader, w->replica) > 0 ? leader : replica;
+}
+
 size_t fsm_list_waits(struct fsm_reports *r, struct fsm_wait_query q, struct arena *arena, struct fsm_wait **out)
 {
 	struct pair pairs[PAIRS_MAX];
@@ -180,8 +196,9 @@ size_t fsm_list_waits(struct fsm_reports *r, struct fsm_wait_query q, struct are
 			              .is_unreplicated = p->is_unreplicated,
 			              .has_ended = has_ended };
 		find_cause(pairs, &q, &w);
-		if (q.skips_links && is_one_link(pairs, &q, &w))
-			continue;
+		w.is_link = is_one_link(pairs, &q, &w);
+		if (w.is_link)
+			w.cause = choose_end(&q, &w);
 		if (fsm_member_is_serving(w.cause)) /* A broker that is down has a reason of its own. */
 			(*out)[count++] = w;
 	}

@@ -25,17 +25,25 @@ struct fsm_wait {
 	/* Set by fsm_list_waits: */
 	const struct fsm_member *cause; /* The end that is more likely at fault, */
 	size_t involved;                /* and the number of waits that involve it. */
+	bool is_link;                   /* Each end waits only for the other, so the link between them is slow. */
 	bool has_ended;                 /* The run is over; see `with_ended`. */
 };
 
-/* Ignores a wait that is too short to matter. `period_ms` is failover_after_s. */
+/* Returns the end of the wait that is not its cause, or the leader if it waits for itself. */
+static inline struct str fsm_wait_other_end(const struct fsm_wait *w)
+{
+	return str_eq(w->cause->id, w->leader) ? w->replica : w->leader;
+}
+
+/* Is the wait long enough to matter? `period_ms` is failover_after_s. */
+bool fsm_wait_is_long(const struct fsm_wait *wait, uint64_t period_ms);
+/* Ignores a wait that is not. */
 void fsm_note_wait(struct fsm_reports *r, const struct fsm_wait *wait, uint64_t period_ms);
 
 struct fsm_wait_query {
 	const struct fsm_members *members;
 	uint64_t now_ms, period_ms;
-	bool skips_links; /* Leave out the waits that one bad link can explain. */
-	bool with_ended;  /* Also list the runs that ended a short while ago. */
+	bool with_ended; /* Also list the runs that ended a short while ago. */
 };
 /* Lists the current waits whose cause is a running broker, one for each leader and replica, and one for a leader's
  * unreplicated partitions. Returns their number. */

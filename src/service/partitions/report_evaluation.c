@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/progress.h"
+#include "fsm/reports/kept_out.h"
 #include "fsm/serving/former.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/withheld.h"
@@ -219,6 +220,8 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 	all->evictions += d.evicts_silent;
 	if (replica && replica->in_sync && progress.history.lag_ms)
 		note_wait(t, at, said, progress.history.lag_ms);
+	if (replica && !at->follower_failed && fsm_is_kept_out_of(follower, &at->set))
+		svc_note_kept_out(t->svc, follower, progress.history.lag_ms, said->in_sync.set && said->in_sync.value);
 }
 
 /* A report that adds a replica must pass `allowed`. A refusal leaves the other reports of the request unaffected. */

@@ -7,6 +7,8 @@
 #include "service/service.h"
 
 void svc_note_wait(struct svc *s, struct fsm_wait wait); /* It sets the times. */
+/* Notes a report about a follower that is set aside, from a leader that is the only in-sync replica. */
+void svc_note_kept_out(struct svc *s, const struct fsm_member *m, uint64_t lag_ms, bool keeps_up);
 
 /* The waits that have lasted for a while, in the thread's arena. Only the Raft leader knows of any. */
 struct svc_waits {

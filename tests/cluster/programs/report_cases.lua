@@ -77,6 +77,33 @@ function cases.writes_wait_for_a_needed_follower_that_was_set_aside_since_it_reg
 	end
 end
 
+function cases.a_follower_that_is_kept_out_is_reported_but_cannot_be_added()
+	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = view.new(),
+		session = { takes_lag = true, protocol_6 = true, terms = { heartbeat_ms = 3000, lease_ms = 9000 } },
+		report_due = { wait = coroutine.yield, notify = nothing } }
+	local p = { node = node, epoch = 1, term = "1", lead = replicas.new_lead(), is_current = yes, may_write = yes,
+		assignment = { version = 1, owner_id = "b1", replicas = { { id = "b1", in_sync = true }, { id = "b2" } } } }
+	local sent, turn = {}, coroutine.wrap(replicas.run)
+	api.request = function(_, _, _, request)
+		for _, report in ipairs(request.body.reports) do
+			table.insert(sent, ("%d %d %s"):format(report.leo, report.lag_ms, report.in_sync))
+		end
+	end
+	node.view.members.b2 = { withheld = { in_sync = true, measures = { { floor = 1 } } } }
+	p.lead.confirmed, now = true, 0
+	replicas.read_assignment(p)
+	replicas.advance(p, 0)
+	replicas.fetched(p, "b2", 0)
+	for leo, fetch_s in ipairs { 3.5, 0.25 } do
+		now = 10 * leo
+		replicas.advance(p, leo)
+		now = now + fetch_s
+		replicas.fetched(p, "b2", leo)
+		turn(node)
+	end
+	assert(table.concat(sent, ", ") == "0 3500 nil, 1 250 true", table.concat(sent, ", "))
+end
+
 function cases.a_slow_takeover_is_not_the_lag_of_a_follower()
 	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = view.new(),
 		session = { takes_lag = true, terms = { heartbeat_ms = 3000, lease_ms = 9000 } },

@@ -91,17 +91,29 @@ static void test_one_report_of_a_long_lag_sets_no_follower_aside(void **state)
 	assert_true(MEMBER_HAS(3, "set_aside"));
 }
 
-static void test_one_bad_link_sets_neither_end_aside(void **state)
+/* b3 waits for b1 in another partition, and b1 for b3 in t/0. */
+static void wait_for_link(int seconds)
 {
-	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
-	for (int i = 0; i < 8; i++) {
-		svc_note_wait(world.svc[0], (struct fsm_wait){ S("other"), S("b3"), S("b1"), .lag_ms = 1200 });
-		report_with(3, 5, 5, 5, ",'lag_ms':1200");
+	for (int i = 0; i < seconds / 2; i++) {
+		svc_note_wait(world.svc[0], (struct fsm_wait){ S("other"), S("b3"), S("b1"), .lag_ms = 3000 });
+		report_with(3, 5, 5, 5, ",'lag_ms':3000");
 		hear("123", 2);
 	}
-	EXPECT("1: b1 *b1 *b2 *b3");
-	assert_true(HEALTH_HAS("replica_stalled"));
+}
+
+static void test_slow_link_loses_one_end(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_6, NEW);
+	wait_for_link(6);
+	assert_true(HEALTH_HAS("wait 3.0 s for the link between b1 and b3"));
+	wait_for_link(10);
+	EXPECT("1: b1 *b1 *b2 b3");
+	begin_term();
+	wait_for_link(16);
+	assert_true(MEMBER_HAS(3, "\"floor\":2") && !MEMBER_HAS(1, "set_aside"));
+	hear("123", 10);
+	assert_true(HEALTH_HAS("b3 is set aside") && HEALTH_HAS("the link between b1 and b3"));
 }
 
 static void test_mixed_cluster_sets_no_broker_aside(void **state)
@@ -268,6 +280,40 @@ static void test_second_replica_leaves_only_for_long_waits(void **state)
 	assert_true(shows(0, SVC_WHY_PARTITION, "(liveness rule slow: writes to t/0 waited 3.5 s for it)"));
 }
 
+/* The leader reports b2, which is out of sync, every three seconds. */
+static void report_kept_out(const char *fields, int seconds)
+{
+	for (int i = 0; i < seconds / 3; i++) {
+		report_with(2, 4, 5, 5, fields);
+		hear("123", 3);
+	}
+}
+
+static void test_second_replica_rejoins_when_its_lag_ends(void **state)
+{
+	(void)state;
+	start_with_two_in_sync(FSM_FORMAT_6, SIX);
+	hold_up_writes(2, 3500);
+	report(2, 5, 5, 5);
+	report_kept_out(",'lag_ms':4000", 21);
+	assert_true(MEMBER_HAS(2, "\"floor\":1"));
+	hear("123", 8);
+	assert_true(MEMBER_HAS(2, "it is tried again"));
+	report(2, 5, 5, 5);
+	EXPECT("1: b1 *b1 *b2 b3");
+
+	/* The trial fails. A short lag then proves nothing, unless the leader adds that the follower keeps up. */
+	report_with(2, 5, 5, 5, ",'lag_ms':3500");
+	hear("123", 2);
+	report(2, 5, 5, 5);
+	report_kept_out(",'lag_ms':10", 9);
+	assert_true(MEMBER_HAS(2, "\"floor\":1"));
+	report_kept_out(",'lag_ms':4000", 3);
+	report_kept_out(",'lag_ms':10,'in_sync':true", 9);
+	assert_true(MEMBER_HAS(2, "it keeps up again"));
+	EXPECT("1: b1 *b1 b2 b3");
+}
+
 static void test_slow_leader_hands_over_to_its_only_follower(void **state)
 {
 	(void)state;
@@ -352,7 +398,7 @@ int main(void)
 		TEST(test_uncordon_ends_a_measure),
 		TEST(test_sampled_lag_of_a_released_redis_agent_is_not_evidence),
 		TEST(test_one_report_of_a_long_lag_sets_no_follower_aside),
-		TEST(test_one_bad_link_sets_neither_end_aside),
+		TEST(test_slow_link_loses_one_end),
 		TEST(test_mixed_cluster_sets_no_broker_aside),
 		TEST(test_reason_is_shown_until_the_member_returns),
 		TEST(test_policy_sets_the_length_of_a_delay),
@@ -364,6 +410,7 @@ int main(void)
 		TEST(test_slow_leader_hands_over_only_once_it_can_be_spared),
 		TEST(test_floor_of_a_handover_is_checked_when_it_is_applied),
 		TEST(test_second_replica_leaves_only_for_long_waits),
+		TEST(test_second_replica_rejoins_when_its_lag_ends),
 		TEST(test_slow_leader_hands_over_to_its_only_follower),
 		TEST(test_released_leader_keeps_two_replicas),
 		TEST(test_mixed_cluster_keeps_two_replicas),

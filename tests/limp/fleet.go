@@ -22,11 +22,12 @@ const (
 type object = map[string]any
 
 // A fleet is three servers and five brokers. Its topic "t" has three partitions with three replicas each, so that some
-// broker only follows. Some cells add a partition to move, in "u", one with two replicas, in "m", or one with
-// write_without_lease, in "w".
+// broker only follows. Some cells add a partition to move, in "u", one with two replicas, in "m", one with
+// write_without_lease, in "w", or two that every broker holds, in "l".
 type fleet struct {
 	dir, host        string
 	servers, brokers []*process
+	workerHost       *process // It is never started, and stands for the workers in the network.
 	network          network
 	admin            *client.Client // Like the producers, it bypasses the proxies.
 }
@@ -96,6 +97,7 @@ func assignments(c *client.Client) ([]assignment, error) {
 func newFleet(dir string) *fleet {
 	subnet := fmt.Sprintf("127.%d.%d.", 1+rand.Intn(250), rand.Intn(250))
 	f := &fleet{dir: dir, host: subnet + "200", network: network{faults: map[linkFault]impairment{}}}
+	f.workerHost = &process{id: "workers", host: subnet + "9"}
 	var peers, urls []string
 	for i := 1; i <= 8; i++ {
 		p := &process{id: fmt.Sprint("n", i), isServer: i <= 3, host: fmt.Sprint(subnet, i), port: 17000 + i}

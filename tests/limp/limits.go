@@ -16,6 +16,7 @@ const (
 	sparesHealthy
 	keepsMove
 	writesWithoutLease
+	keepsLeases
 )
 
 // A limit is a kind of cell that cannot meet some goals by design. docs/reference/failures.md lists each by its name.
@@ -30,15 +31,21 @@ type limit struct {
 	promise func(r *run) string
 }
 
-const slowBroker = `(leader|follower|move-\w+)/(disk|cpu|replication-\w+)/(slower|slowest|stalling|flapping)`
+const slowBroker = `(leader|follower|move-\w+|link)/(disk|cpu|replication[-\w]*)/(slower|slowest|stalling|flapping|passing)`
+
+// The faults of a pair come in either order.
+func pairOf(a, b string) string { return a + `\+` + b + `|` + b + `\+` + a }
+
+const latePrompt = `(leading-server/api-\w+/slowest|all-servers/[-\w]+/(slow|slower|slowest|stalling))`
 
 var limits = []limit{
-	{"Slow quorum", `all-servers/(disk/(slowest|dead)|(cpu|raft-\w+)/)`, recovers, needsLease, setsNoHealthyAside},
-	{"Unreachable servers", `all-servers/api-\w+/(slowest|dead)`, recovers | namesPart | sparesHealthy, needsLease, setsNoHealthyAside},
+	{"Slow quorum", `all-servers/(disk/(slowest|dead)|(cpu|raft-\w+)/)`, recovers | keepsLeases, needsLease, setsNoHealthyAside},
+	{"Unreachable servers", `all-servers/api-\w+/(slowest|dead)`, recovers | namesPart | sparesHealthy | keepsLeases, needsLease, setsNoHealthyAside},
+	{"Unreachable servers", pairOf(slowBroker, `all-servers/api-\w+/(slowest|dead)`), notices, nil, noticesEndOfLeases},
 	{"No replica", `move-source/(disk|cpu)/`, recovers, isUnreplicated, keepsAnOwner},
 	{"No replica", slowBroker, recovers, isUnreplicated, keepsAnOwner},
 	{"Two faults", `(leader|follower)/.*\+(leader|follower)/`, recovers, hasTwoFaultyReplicas, setsNoHealthyAside},
-	{"Late prompt", `(leader|follower)/replication-\w+/\w+\+leading-server/api-\w+/slowest`, sparesHealthy, nil, setsNoHealthyAside},
+	{"Late prompt", pairOf(`(leader|follower)/replication-\w+/\w+`, latePrompt), sparesHealthy, nil, setsNoHealthyAside},
 	{"Narrow link", `move-\w+/replication-\w+/narrow`, recovers, isUnreplicated, pausesBriefly},
 }
 
@@ -71,6 +78,15 @@ func setsNoHealthyAside(r *run) string {
 				return "the healthy broker " + m.ID + " was set aside"
 			}
 		}
+	}
+	return ""
+}
+
+// Without the brokers' reports, health shows that something is wrong once their leases have ended.
+func noticesEndOfLeases(r *run) string {
+	var v verdict
+	if r.checkHealth(&v); v.unnoticed > 1.5**slack {
+		return "health still said healthy after the leases had ended"
 	}
 	return ""
 }

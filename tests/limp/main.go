@@ -1,4 +1,4 @@
-// Limp runs servers, example brokers and producers through a matrix of slow, stalling and dead parts.
+// Limp runs servers, example brokers, workers and producers through a matrix of slow, stalling and dead parts.
 // See "Slow parts" in docs/reference/failures.md.
 package main
 
@@ -24,6 +24,7 @@ var (
 	slack           = flag.Float64("slack", 1, "multiply the goals by this")
 	jobs            = flag.Int("jobs", 4*runtime.NumCPU(), "cells at a time")
 	filter          = flag.String("filter", "", "run only the cells that match this `pattern`")
+	workers         = flag.Int("workers", 3, "the number of workers in each fleet")
 	seed            = flag.Int64("seed", 1, "for the pairs")
 	pairs           = flag.Int("pairs", 48, "the number of pairs")
 )

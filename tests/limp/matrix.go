@@ -35,7 +35,10 @@ func parseCell(name string) (c cell) {
 }
 
 // The delay of each flush or packet, or the time for which a process is stopped, in hundredths of failover_after_s.
-var delays = map[string]time.Duration{"slow": 3, "slower": 12, "slowest": 40}
+var delays = map[string]time.Duration{"slow": 3, "slower": 12, "slowest": 40, "passing": 40}
+
+// A "passing" fault ends after this many hundredths, well before the broker's measure.
+const passingFor = 250
 
 func hundredths(n time.Duration) time.Duration {
 	return time.Duration(*failoverSeconds) * time.Second * n / 100
@@ -78,9 +81,10 @@ func matrix(seed int64, pairs int) (cells []cell) {
 	}
 	cells = append(cells, parseCell("move-target/disk/slow+dns/lookups/dead")) // The move starts during the outage.
 	// A partition with two replicas gives up the second only for waits above two seconds.
-	for _, name := range strings.Fields("disk/slowest disk/stalling disk/dead") {
+	for _, name := range strings.Fields("disk/slowest disk/stalling disk/dead disk/passing") {
 		cells = append(cells, parseCell("sole-follower/"+name), parseCell("mirrored-leader/"+name))
 	}
+	cells = append(cells, parseCell("link/replication/slower")) // between two brokers, both ways
 	for n := 0; n < pairs; {
 		a, b := faults[random.Intn(len(faults))], faults[random.Intn(len(faults))]
 		if n%8 == 0 { // A DNS outage shows only when something has to connect.
@@ -93,15 +97,19 @@ func matrix(seed int64, pairs int) (cells []cell) {
 	return cells
 }
 
-func (f fault) apply(fl *fleet, p *process, i impairment) {
+func (f fault) apply(fl *fleet, p *process, all []*process, i impairment) {
 	kind, direction, _ := strings.Cut(f.where, "-")
 	switch {
 	case kind == "disk":
 		p.setDisk(i)
 	case kind == "lookups":
 		p.setResolver(i)
+	case f.part == "link":
+		for _, peer := range all {
+			fl.network.set(linkFault{p, kind, true, peer}, i)
+		}
 	case kind != "cpu":
-		fl.network.set(linkFault{p, kind, direction == "out"}, i)
+		fl.network.set(linkFault{p, kind, direction == "out", nil}, i)
 	case i.resets:
 		p.signal(syscall.SIGKILL)
 	case i.holds:
@@ -122,6 +130,8 @@ func (f fault) inject(ctx context.Context, fl *fleet, processes []*process) {
 		i = impairment{bytesPerSecond: len(padding) * int(time.Second/writeInterval) / 5}
 	case f.how == "stalling":
 		i, on, off = impairment{holds: true}, hundredths(25), hundredths(35)
+	case f.how == "passing":
+		on, off = hundredths(passingFor), time.Hour
 	case f.how == "flapping":
 		i, on, off = impairment{resets: true}, hundredths(15), hundredths(25)
 	case f.how == "dead": // A process is killed and a resolver fails. A disk or a link falls silent.
@@ -131,7 +141,7 @@ func (f fault) inject(ctx context.Context, fl *fleet, processes []*process) {
 	}
 	hold := func(i impairment, d time.Duration) {
 		for _, p := range processes {
-			f.apply(fl, p, i)
+			f.apply(fl, p, processes, i)
 		}
 		select {
 		case <-ctx.Done():

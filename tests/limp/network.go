@@ -16,11 +16,13 @@ type impairment struct {
 	resets         bool
 }
 
-// A linkFault affects one kind of connection, in one direction, of one process.
+// A linkFault affects one kind of connection, in one direction, of one process. With a peer, it affects only the bytes
+// that go to that process.
 type linkFault struct {
 	process  *process
 	kind     string
 	outbound bool
+	peer     *process
 }
 
 // A network has a proxy for each pair of processes. Every process resolves all names to a loopback address of its own,
@@ -41,8 +43,11 @@ func (n *network) set(f linkFault, i impairment) {
 func (n *network) between(from, to *process, kind string) impairment {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	out, in := n.faults[linkFault{from, kind, true}], n.faults[linkFault{to, kind, false}]
-	for _, i := range []impairment{out, in, n.faults[linkFault{from, "api", true}], n.faults[linkFault{to, "api", false}]} {
+	if i := n.faults[linkFault{from, kind, true, to}]; i != (impairment{}) {
+		return i
+	}
+	out, in := n.faults[linkFault{from, kind, true, nil}], n.faults[linkFault{to, kind, false, nil}]
+	for _, i := range []impairment{out, in, n.faults[linkFault{from, "api", true, nil}], n.faults[linkFault{to, "api", false, nil}]} {
 		if i != (impairment{}) && (i == out || i == in || kind != "raft") {
 			return i
 		}

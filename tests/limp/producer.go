@@ -24,10 +24,11 @@ type write struct{ due, acknowledged time.Time }
 
 // A producer writes to one partition at a steady rate. It has one request in flight, with everything that is due.
 type producer struct {
-	fleet     *fleet
-	partition assignment
-	routes    *client.Routes
-	writes    []write
+	fleet      *fleet
+	partition  assignment
+	routes     *client.Routes
+	writes     []write
+	lacksLease bool // A leader has rejected a write because its lease had run out.
 
 	conn    net.Conn
 	decoder *json.Decoder
@@ -107,6 +108,7 @@ func (p *producer) run(ctx context.Context) {
 		if len(values) == 0 {
 			continue
 		} else if _, err := p.exchange(object{"op": "produce", "values": values}); err != nil {
+			p.lacksLease = p.lacksLease || strings.Contains(err.Error(), "lease has run out")
 			time.Sleep(40 * time.Millisecond)
 			continue
 		}

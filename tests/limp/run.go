@@ -62,6 +62,8 @@ type run struct {
 	samples    []sample
 	start, end time.Time // of the fault
 	lost       int
+	workers    workerGroup
+	stopped    int32         // shards, by the end of the fault
 	overslept  time.Duration // the most that this program ran late
 }
 
@@ -95,6 +97,11 @@ func (r *run) chooseParts() (err error) {
 			}
 		}
 	}
+	for _, a := range r.before {
+		if a.Topic == "l" {
+			r.parts["link"] = append(r.parts["link"], f.find(a.Owner))
+		}
+	}
 	for _, p := range f.brokers {
 		if r.hasMove() && p != r.parts["move-source"][0] {
 			r.parts["move-target"] = []*process{p}
@@ -119,16 +126,21 @@ func (r *run) setUp(ctx context.Context) error {
 		topic = object{"name": "u", "partitions": 1, "replicas": 1}
 	} else if r.cell[0].isOfMirror() {
 		topic = object{"name": "m", "partitions": 1, "replicas": 2, "min_in_sync": 1}
+	} else if r.cell[0].part == "link" { // The two leaders follow each other.
+		topic = object{"name": "l", "partitions": 2, "replicas": len(f.brokers), "min_in_sync": 2}
 	} else if len(r.cell) == 1 && r.cell[0].isOfServer() {
 		topic = object{"name": "w", "partitions": 1, "replicas": 3, "min_in_sync": 2, "write_without_lease": true}
 	}
 	if err == nil && topic != nil {
 		if err = f.call("POST", "/v1/topics", topic, nil); err == nil {
-			err = f.waitServing(4)
+			err = f.waitServing(3 + topic["partitions"].(int))
 		}
 	}
 	if err == nil {
 		err = r.chooseParts()
+	}
+	if err == nil {
+		err = r.workers.start(f, *workers)
 	}
 	for i := 0; err == nil && i < len(r.before); i++ {
 		p := &producer{fleet: f, partition: r.before[i]}
@@ -166,6 +178,7 @@ func (r *run) observe(ctx context.Context, c *client.Client) {
 func (r *run) execute() error {
 	f := r.fleet
 	defer f.stop()
+	defer r.workers.stop()
 	watching, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	if err := r.setUp(watching); err != nil {
@@ -211,6 +224,7 @@ func (r *run) execute() error {
 		err = f.call("POST", "/v1/topics/u/partitions/0/move", object{"target": r.parts["move-target"][0].id}, nil)
 	}
 	tasks.Wait()
+	r.stopped = r.workers.stopped.Load()
 	for i := 0; err == nil && i < len(r.producers); i++ {
 		var lost int
 		lost, err = r.producers[i].countLost()

@@ -210,6 +210,19 @@ func (r *run) evaluate() (v verdict) {
 	}
 	demand(writesWithoutLease, !waitedForLease, "writes to a topic with write_without_lease were late")
 	demand(sparesHealthy, blamed == "", "the healthy broker %s was blamed", blamed)
+	demand(keepsLeases, r.stopped == 0, "%d shards were stopped", r.stopped)
+	if *workers > 0 && len(r.cell) == 1 && r.cell[0].isOfServer() {
+		for _, p := range r.producers {
+			demand(keepsLeases, !p.lacksLease, "the leader of %s/%d lost its lease", p.partition.Topic, p.partition.Partition)
+		}
+	}
+	if r.cell[0].part == "link" {
+		problem := r.checkLink()
+		demand(recovers, problem == "", "%s", problem)
+	} else if r.cell[0].how == "passing" {
+		problem := r.checkRejoin()
+		demand(recovers, problem == "", "%s", problem)
+	}
 	if r.hasMove() && r.cell[0].letsCopyAdvance() {
 		problem := r.checkMove()
 		demand(keepsMove, problem == "", "%s", problem)

@@ -40,6 +40,19 @@ static bool kill_on_hangup(int fd)
 	       fcntl(fd, F_SETFL, O_ASYNC) == 0;
 }
 
+/* A deploy may delete a release that is still in use. That must not fail the checks of its running commands, or the
+ * start of a program that does not need the directory. */
+static void enter_directory(const char *path)
+{
+	if (chdir(path) == 0)
+		return;
+	if (errno != ENOENT) {
+		dprintf(STDERR_FILENO, "cannot enter %s: %m\n", path);
+		_exit(EXIT_CANNOT_RUN);
+	}
+	dprintf(STDERR_FILENO, "%s no longer exists; starting in the worker's own directory\n", path);
+}
+
 /* Returns only on failure. Both ends of the tie are armed, because the kernel may close the descriptors of a dying
  * process in either order. Until closefrom this process holds the tie itself, so it must die with its parent. */
 static void exec_command(const struct reaper_command *c)
@@ -55,10 +68,8 @@ static void exec_command(const struct reaper_command *c)
 		(void)signal(number, SIG_DFL);
 	sigemptyset(&none);
 	pthread_sigmask(SIG_SETMASK, &none, NULL);
-	if (c->directory && chdir(c->directory) != 0) {
-		dprintf(STDERR_FILENO, "cannot enter %s: %m\n", c->directory);
-		_exit(EXIT_CANNOT_RUN);
-	}
+	if (c->directory)
+		enter_directory(c->directory);
 	execvpe(c->argv[0], c->argv, c->env);
 }
 

@@ -15,7 +15,7 @@
 
 struct reaper_command {
 	char **argv, **env;
-	const char *directory; /* NULL for the caller's */
+	const char *directory; /* The caller's is used if this is NULL or does not exist. */
 	int out, err;          /* the command's standard output and error */
 	int events;
 	/* A pipe. When the supervisor closes it or dies, the kernel kills the command's process group, even if the

@@ -136,6 +136,30 @@ describe("a reload of veena worker", function()
 		assert.not_matches("1 ", harness.read(c.log))
 	end)
 
+	harness.case("still checks and restarts a command after its release was deleted", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		local sh = shell(c)
+		sh:ok(("cd %s && mkdir v1 v2 && ln -s v1 current"):format(c.dir))
+		local out = c.dir .. "/a.out"
+		local pid = c:spawn { "sh", "-c", [[veena=$(realpath "$1"); cd "$2/current" &&
+			exec "$veena" worker --topic jobs --live-interval 50ms --live-timeout 1h --live-check "echo check >>$3" \
+			--ready-after 0 -- sh -c 'echo "pid $$" >>"$0.pids"; exec sleep 100' "$3"]],
+			"-", os.getenv("VEENA") or "build/veena", c.dir, c.log, out = out,
+			env = { "VEENA_TOKEN=" .. c.token, "VEENA_URL=http://127.0.0.1:" .. c.nodes[1].http_port } }
+		wait_for(out, ": ready\n")
+		wait_for(c.log .. ".pids", "pid")
+		sh:ok(("ln -sfn v2 %s/current && veena reload %d"):format(c.dir, pid))
+		local command = wait_for(c.log .. ".pids", "^pid %d+\npid (%d+)\n")
+
+		sh:ok(("rmdir %s/v1 %s/v2"):format(c.dir, c.dir))
+		write(c.log, "")
+		wait_for(c.log, ("check\n"):rep(4))
+		assert.not_matches("failed", harness.read(out))
+		proc.kill(tonumber(command), proc.SIGKILL)
+		wait_for(c.log .. ".pids", "^pid %d+\npid %d+\npid ")
+		wait_for(out, "v2 no longer exists; starting in the worker's own directory")
+	end)
+
 	harness.case("runs again after a signal that arrives meanwhile", OPTIONS, function(c)
 		local _, w, sh = set_up_worker(c, 1)
 		write(c.log .. ".hold", "")

@@ -16,6 +16,14 @@ local function run_programs(fleet, package, version, threads)
 	end)
 end
 
+describe("a Python worker", function()
+	for _, threads in ipairs { "eventlet", "gevent" } do
+		Fleet.case(("handles SIGTERM in the main thread of %s"):format(threads), FLEET, function(fleet)
+			assert.matches("^ok hands_over_on_sigterm\nok ", (run_programs(fleet, "contrib/python", "0.7.0", threads)))
+		end)
+	end
+end)
+
 describe("a Python program", function()
 	if not release.has_first then return pending(release.missing) end
 

@@ -5,6 +5,7 @@ import base64
 import contextlib
 import contextvars
 import copy
+import functools
 import http.client
 import json
 import os
@@ -128,9 +129,18 @@ class Client:
         learning = os.getenv("VEENA_LEARN_SERVERS") or "on"
         if learning not in ("on", "off"):
             raise ValueError("VEENA_LEARN_SERVERS must be on or off")
-        return cls(os.getenv("VEENA_URL", DEFAULT_URL), token_file=token_file, token=token,
-                   user=os.getenv("VEENA_USER", ""), password=password, cacert=os.getenv("VEENA_CACERT", ""),
-                   learn_servers=learning == "on")
+        create = functools.partial(cls, os.getenv("VEENA_URL", DEFAULT_URL), token_file=token_file, token=token,
+                                   user=os.getenv("VEENA_USER", ""), password=password,
+                                   cacert=os.getenv("VEENA_CACERT", ""))
+        try:
+            return create(learn_servers=learning == "on")
+        except TypeError as error:  # The constructor of a subclass that was written for 0.5.0 lacks that keyword.
+            if "learn_servers" not in str(error):
+                raise
+        client = create()
+        if learning == "off" and hasattr(client, "_servers"):
+            client._servers.may_learn = False
+        return client
 
     @property
     def urls(self) -> list[str]:

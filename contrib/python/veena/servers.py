@@ -48,7 +48,7 @@ class Servers:
 
     def __init__(self, urls: list[str], may_learn: bool, pem: str | None = None) -> None:
         self.learns = False  # The last list was usable in full.
-        self.urls, self._may_learn = urls, may_learn
+        self.urls, self.may_learn = urls, may_learn
         self._names = Names()
         self._pem, self._context = pem, None if pem is None else make_context(pem)
         self._at, self._learned_url = 0, ""  # The configured URL is in use unless the other is set.
@@ -62,7 +62,7 @@ class Servers:
 
     def __reduce__(self) -> tuple[object, ...]:
         """A copy for another process has no connections."""
-        return Servers, (self.urls, self._may_learn, self._pem)
+        return Servers, (self.urls, self.may_learn, self._pem)
 
     def reset_after_fork(self) -> None:
         self._changed = threading.Condition()
@@ -180,12 +180,12 @@ class Servers:
             address = str(item).lower()
             if address in configured:
                 self._was_listed = True
-            elif self._may_learn and _is_address(address) and self._may_use(scheme + address):
+            elif self.may_learn and _is_address(address) and self._may_use(scheme + address):
                 urls.append(scheme + address)
             else:
                 is_whole = False
         # Without certificates, nothing else shows that these addresses mean the same on this member's network.
-        is_trusted = self._may_learn and (scheme == "https://" or self._was_listed)
+        is_trusted = self.may_learn and (scheme == "https://" or self._was_listed)
         self._is_proxied = not self._was_listed
         self._learned, self.learns = urls if is_trusted else [], is_trusted and is_whole
         for url in self._learned:

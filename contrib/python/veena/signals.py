@@ -4,6 +4,7 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import sys
 import threading
 from typing import Any, Callable, Iterator
 
@@ -13,13 +14,22 @@ _handlers: dict[int, tuple[Any, Any]] = {}  # by signal: the worker's handler, a
 _forking = threading.local()
 
 
+def _is_main_thread() -> bool:
+    """eventlet has two objects for the main thread, and returns one of them in a green thread of `spawn_n` too."""
+    current, main = threading.current_thread(), threading.main_thread()
+    if current is main:
+        return True
+    greenlet = sys.modules.get("greenlet")
+    return greenlet is not None and greenlet.getcurrent().parent is None and current.ident == main.ident
+
+
 @contextlib.contextmanager
 def call_on_signals(stop: Callable[[], None]) -> Iterator[None]:
     """Calls `stop` on each signal that the program neither handles nor ignores. Only the main thread can do that."""
     def handle(*_: object) -> None:
         stop()
 
-    is_main = threading.current_thread() is threading.main_thread()
+    is_main = _is_main_thread()
     defaults = signal.SIG_DFL, signal.default_int_handler
     numbers = [number for number in SIGNALS if is_main and signal.getsignal(number) in defaults]
     for number in numbers:

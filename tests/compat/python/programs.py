@@ -17,6 +17,7 @@ import contextlib
 import copy
 import os
 import pickle
+import signal
 import socket
 import threading
 import time
@@ -184,6 +185,22 @@ def traces_a_worker():
 
 
 @written_for("0.5.0")
+def configures_a_subclass_from_the_environment():
+    class Named(veena.Client):
+        def __init__(self, urls, *, token_file="", token="", user="", password="", cacert=""):
+            super().__init__(urls, token_file=token_file, token=token, user=user, password=password, cacert=cacert)
+
+    client = Named.from_env()
+    assert isinstance(client, Named) and status_of(client, timeout=30)
+
+
+@written_for("0.5.0")
+def leaves_signals_alone_in_another_thread():
+    with running_worker(veena.Client(URL)):
+        assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+
+
+@written_for("0.5.0")
 def replaces_the_client_in_a_test():
     class Unreachable:
         urls = ["http://a", "http://b"]
@@ -221,6 +238,28 @@ def assigns_its_servers_as_text():
         with contextlib.suppress(ValueError):
             client.urls = []
         assert status_of(client, timeout=30)
+
+
+@written_for("0.7.0")
+def hands_over_on_sigterm():
+    def work(_, run):
+        os.kill(os.getpid(), signal.SIGTERM)
+        run.sleep()
+
+    worker = veena.Worker("jobs", work)
+    worker.run()
+    assert worker.leaving
+
+
+@written_for("0.7.0")
+def leaves_signals_alone_in_a_bare_greenlet():
+    handlers, ended = [], threading.Event()
+    worker = veena.Worker("jobs", lambda _, run: (handlers.append(signal.getsignal(signal.SIGTERM)), worker.stop(),
+                                                  run.sleep()))
+    spawn = eventlet.spawn_n if sys.argv[2] == "eventlet" else gevent.spawn_raw
+    spawn(lambda: (worker.run(), ended.set()))
+    eventually("the worker has stopped", ended.is_set)
+    assert handlers == [signal.SIG_DFL]
 
 
 for release, program in PROGRAMS:

@@ -67,6 +67,20 @@ step("bad-deploy", {}, function()
 	follow(WORKERS, "Restart the workers", { replace = { ["w1 w2 w3"] = "w1" } })
 end)
 
+-- This release of the cache listens, but fails its live check. The reload must stop at its first shard.
+step("unhealthy-deploy", {}, function()
+	local server = "hosts/w1/usr/share/veena/contrib/workers/cache/server.py"
+	local reload = "ssh w1 systemctl reload veena-worker@web"
+	run("cp %s server.good && sed -i s/NO_CONTENT/INTERNAL_SERVER_ERROR/ %s", server, server)
+	local status, output = operator.try(reload)
+	run("mv server.good " .. server)
+	assert(status ~= 0 and output:find("GET /-/live returned 500", 1, true), "the reload did not fail: " .. output)
+	assert(not output:find("restarted web/"), "the reload went past its first shard: " .. output)
+	run(reload)
+	follow(WORKERS, "Restart the workers",
+		{ replace = { ["w1 w2 w3"] = "w1", ["@jobs"] = "@web", [":7950"] = ":7951" } })
+end)
+
 step("restart-servers", {}, function() follow(ROUTINE, "Restart the servers") end)
 
 step("restart-brokers", {}, function() follow(ROUTINE, "Restart the brokers") end)

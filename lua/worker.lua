@@ -46,6 +46,7 @@ local DELETE_S = 3
 ---@field accepts_restarting boolean? Servers before 0.6.0 reject that state.
 ---@field accepts_checking boolean? Servers before 0.7.0 reject that state.
 ---@field is_ready boolean? as veena has decided
+---@field has_logged_ready boolean?
 ---@field unready_reason string?
 ---@field is_told boolean? veena knows that the worker is leaving
 ---@field is_unanswered boolean? the last request got no response
@@ -83,6 +84,13 @@ local function register(options)
     api.log("warning: routes will not show the shards' ports until all servers are upgraded")
   end
   changed:notify()
+end
+
+-- Before format 7, the servers call a worker ready without waiting for a live check, so the worker waits itself.
+---@param terms { accepts_checking: boolean? }
+---@return boolean
+local function awaits_live_pass(terms)
+  return not terms.accepts_checking and shards.lack_live_pass()
 end
 
 -- Returns when the next heartbeat is due, or nothing after a failure.
@@ -132,9 +140,11 @@ local function heartbeat(s)
     s.shards_digest = response.shards_digest
     s.version, s.is_told = response.version, is_leaving
     s.heartbeat_s, s.lease_s = response.heartbeat_ms / 1000, response.lease_ms / 1000
-    if response.ready and not s.is_ready and not is_leaving then
+    local is_ready = response.ready and not awaits_live_pass(response)
+    if is_ready and not s.has_logged_ready and not is_leaving then
       api.log("ready")
     end
+    s.has_logged_ready = is_ready
     s.accepts_states, s.is_ready, s.unready_reason = response.accepts_states, response.ready, response.unready_reason
     s.accepts_restarting = response.accepts_restarting
     s.accepts_checking = response.accepts_checking
@@ -150,7 +160,7 @@ local function why_unready()
     return "it is leaving"
   elseif not session or not commands.has_lease() then
     return "it has no lease"
-  elseif not session.accepts_checking and shards.lack_live_pass() then
+  elseif awaits_live_pass(session) then
     return "none of its shards has passed its live check"
   elseif not session.accepts_states then
     return not shards.seem_ready() and "none of its shards has run" or nil

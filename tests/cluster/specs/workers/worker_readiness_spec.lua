@@ -108,13 +108,16 @@ describe("veena worker", function()
 	local format_6 = { nodes = 1, alone = true, auth = OPTIONS.auth, flags = { "--max-entry-type", "162" } }
 	harness.case("waits for its first live check also before format 7", format_6, function(c)
 		local port = proc.free_ports(1)[1]
-		set_up(c, 20, { partitions = 1 })
+		local n = set_up(c, 20, { partitions = 1 })
 		local w = start(c, "a", "exec sleep 100", "--http", "127.0.0.1:" .. port, "--ready-after", "0",
 			"--live-interval", "1h", "--live-check", ("test -e %s.ok"):format(c.log))
 		wait_for(w.out, "jobs/0: running")
 		wait_for_probe(port, "503.*none of its shards has passed its live check")
+		wait_for_route(n, "alive", true)
+		assert.not_matches(": ready\n", harness.read(w.out))
 		write(c.log .. ".ok", "")
 		wait_for_probe(port, "200 OK")
+		wait_for(w.out, ": ready\n")
 	end)
 
 	harness.case("survives any bytes on its probe's port", OPTIONS, function(c)

@@ -21,7 +21,7 @@ DEFAULT_URL = "http://127.0.0.1:7942"
 TIMEOUT_S = 3.0
 UNUSABLE = ("no_leader", "not_ready", "stale", "stopped", "other_cluster")  # The server cannot serve this client.
 
-# The path of a request that `keeps_lease`, while it passes through an override of `Client.request` without that keyword.
+# The path of a request that `keeps_lease`, while it passes through an override of `request` without that keyword.
 lease_path: contextvars.ContextVar[str | None] = contextvars.ContextVar("veena_lease_path", default=None)
 
 

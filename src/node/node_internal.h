@@ -47,6 +47,7 @@ struct node_pending {
 	raft_index index;
 	uint64_t since_ns;
 	struct node_reply_to reply;
+	bool is_urgent;
 };
 
 /* Proposals in the log and not yet handed to apply, by ascending index. Those that share an entry repeat it. */
@@ -54,6 +55,7 @@ struct node_pending_ring {
 	struct node_pending *slots;
 	size_t cap; /* power of two */
 	size_t head, count;
+	size_t ordinary; /* how many of them are not urgent */
 };
 
 void node_answer(const struct node_reply_to *to, int code, raft_index index, uint64_t detail); /* any thread */

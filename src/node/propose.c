@@ -48,14 +48,17 @@ static void ring_grow(struct node_pending_ring *r)
 	r->head = 0;
 }
 
-static void pending_add(struct node *n, raft_index index, const struct node_reply_to *reply, uint64_t now_ns)
+static void pending_add(struct node *n, raft_index index, const struct node_reply_to *reply, bool is_urgent,
+                        uint64_t now_ns)
 {
 	struct node_pending_ring *r = &n->pending;
 	assert(r->count == 0 || ring_at(r, r->count - 1)->index <= index);
 	if (r->count == r->cap)
 		ring_grow(r);
-	*ring_at(r, r->count) = (struct node_pending){ .index = index, .since_ns = now_ns, .reply = *reply };
+	*ring_at(r, r->count) =
+	    (struct node_pending){ .index = index, .since_ns = now_ns, .reply = *reply, .is_urgent = is_urgent };
 	r->count++;
+	r->ordinary += !is_urgent;
 }
 
 void node_pending_take(struct node *n, struct node_apply_item *item)
@@ -74,6 +77,8 @@ void node_pending_take(struct node *n, struct node_apply_item *item)
 	item->others = count > 1 ? mem_alloc(item->other_count * sizeof(*item->others)) : NULL;
 	for (size_t i = 1; i < count; i++)
 		item->others[i - 1] = ring_at(r, i)->reply;
+	for (size_t i = 0; i < count; i++)
+		r->ordinary -= !ring_at(r, i)->is_urgent;
 	r->head = (r->head + count) & (r->cap - 1);
 	r->count -= count;
 }
@@ -85,6 +90,7 @@ void node_pending_fail(struct node *n)
 		node_answer(&ring_at(r, i)->reply, ERR_CLOSED, ring_at(r, i)->index, 0);
 	r->head = 0;
 	r->count = 0;
+	r->ordinary = 0;
 }
 
 /* ---- into the log ---- */
@@ -92,6 +98,7 @@ void node_pending_fail(struct node *n)
 struct batch {
 	struct entry entries[BATCH_ENTRIES];
 	struct node_reply_to replies[BATCH_ENTRIES];
+	bool is_urgent[BATCH_ENTRIES];
 	size_t count;
 	size_t bytes;
 };
@@ -119,8 +126,10 @@ static size_t room(const struct node *n)
 	if (node_scrub_holds_writes(n))
 		return 0;
 	/* What is taken together is written, synced, sent and applied together, and in pieces costs all that for each.
-	 * So while some are on their way others gather, until these are committed or they are as many. */
-	if (queue_len(n->proposals) < n->view.last_index - n->view.commit_index)
+	 * So while some are on their way others gather, until these are committed or they are as many.
+	 * Heartbeats do not count. On slow disks some are always uncommitted, and a single write would never get in. */
+	const size_t queued = queue_len(n->proposals);
+	if (queued < n->pending.ordinary && queued < n->view.last_index - n->view.commit_index)
 		return 0;
 	const uint64_t in_hand = n->view.last_index - n->applied_told;
 	if (in_hand > 0 && n->applied_told < n->window_ends[0] && n->window_ends[1] <= n->view.last_index)
@@ -156,7 +165,7 @@ static void append(struct node *n, struct batch *b)
 		if (rc != 0)
 			node_answer(&b->replies[i], rc, 0, 0);
 		else if (b->replies[i].queue)
-			pending_add(n, b->entries[i].index, &b->replies[i], now_ns);
+			pending_add(n, b->entries[i].index, &b->replies[i], b->is_urgent[i], now_ns);
 		if (rc == 0)
 			node_gate_note_use(n, &b->entries[i]);
 		entry_unref(&b->entries[i]);
@@ -181,7 +190,7 @@ static void append_shared(struct node *n, uint64_t now_ns)
 		if (rc != 0)
 			node_answer(&s->replies[i], rc, 0, 0);
 		else
-			pending_add(n, entry.index, &s->replies[i], now_ns);
+			pending_add(n, entry.index, &s->replies[i], true, now_ns);
 	}
 	if (rc == 0)
 		node_gate_note_use(n, &entry);
@@ -224,6 +233,7 @@ uint64_t node_propose_drain(struct node *n)
 		b.entries[b.count] = (struct entry){
 			.kind = ENTRY_COMMAND, .len = (uint32_t)p.entry->len, .data = p.entry->data, .slab = p.entry
 		};
+		b.is_urgent[b.count] = p.urgent;
 		b.replies[b.count++] = p.reply;
 		b.bytes += p.entry->len;
 		n->window_bytes += p.entry->len + (size_t)p.partitions * NODE_PARTITION_BYTES;

@@ -129,6 +129,17 @@ local function options(joiners)
 		state = { logs = "*.out" } }
 end
 
+describe("while every server's disk is slow", function()
+	harness.case("the members' heartbeats do not crowd out other writes", options(), function(c)
+		start_members(c, list_urls(c, c:leader(), 1), { "on", "off" })
+		local leader = c:leader()
+		for _, node in ipairs(c.nodes) do node:faults { sync = "s", sync_ms = 600 } end
+		proc.sleep_ms(3000)
+		for i = 1, 3 do leader:patch("/v1/settings", { max_moves = i }, 200) end
+		for _, node in ipairs(c.nodes) do node:faults {} end
+	end)
+end)
+
 describe("no member loses its lease", function()
 	for _, role in ipairs { "follower", "leader" } do
 		harness.case(("behind one address, when its %s is cut off"):format(role), options(), function(c)

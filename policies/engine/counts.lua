@@ -33,12 +33,25 @@ local function find_spare_load(plan, from, to)
   return math.max(0, plan.load_limit(from, to) - margin * math.min(from.size, to.size))
 end
 
+---Returns the load that a move may carry without using any spare load, because it only brings the two members closer.
+---A plan that only fills some members needs such moves, because it makes no exchanges to narrow the gap afterwards.
+---@type fun(plan: engine.Plan, from: engine.Member, to: engine.Member): number
+local function find_surplus_load(plan, from, to)
+  if not plan.fills or from.site ~= to.site then
+    return 0
+  end
+  local close = plan.pool_of[to.pool].mean * plan.options.tolerance / 10
+  local gap = from.load / from.size - to.load / to.size
+  return (gap - close) * math.min(from.size, to.size) / 2
+end
+
 ---The spare load must last for all the moves that may be due, also from other members. Once a few heavy partitions have
 ---used it up, only empty ones can follow. So this tries the partitions within their share of it first, and then ever
 ---heavier ones. The bounds are powers of one number, so that they stay the same from one move to the next.
 ---@type fun(plan: engine.Plan, query: engine.Query, limit: number, due: number): engine.Partition?
 local function pick_within_share(plan, query, limit, due)
-  local most = WIDENING ^ math.ceil(math.log(limit / math.max(due, 1), WIDENING))
+  local share = math.max(limit / math.max(due, 1), find_surplus_load(plan, query.from, query.to))
+  local most = WIDENING ^ math.ceil(math.log(share, WIDENING))
   while most > 0 and most < limit do
     if most >= query.from.lightest then
       query.range = pick.new_range(-math.huge, most)

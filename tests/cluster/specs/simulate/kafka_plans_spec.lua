@@ -177,6 +177,18 @@ describe("a plan for Kafka", function()
 		assert.matches("unknown goal 'racks'; expected one of [^\n]*sites[^\n]*\n$", select(2, plan(sh, "--goal racks", 2)))
 	end)
 
+	-- The goal `load` stops at a gap of 5%, when the new brokers still lack replicas. Those moves must narrow it.
+	case("fills the new brokers of a large cluster with their share of the bytes #extended", function(sh)
+		local rows = kafka_files.partitions(kafka_files.brokers(30, 3), 3, 400, 50, 3, 1)
+		sh:write("topics", kafka_files.describe(rows))
+		sh:write("sizes", kafka_files.log_dirs(rows))
+		sh:write("brokers", kafka_files.list_brokers(kafka_files.brokers(33, 3)))
+		local output = sh:ok("veena simulate --json --from topics --members brokers --sizes sizes "
+			.. "--fill 31 --fill 32 --fill 33")
+		local bytes = json.decode(output).after.bytes
+		assert(bytes.spread <= 0.03 * bytes.mean, bytes.spread / bytes.mean)
+	end)
+
 	case("is incomplete while Kafka is reassigning", function(sh)
 		save(sh, rows_of("3,2,1/1,2/Adding Replicas: 3\tRemoving Replicas: 1"), "1 a\n2 b\n3 a")
 		assert.matches("incomplete: Kafka is still reassigning t/0", select(2, plan(sh, "--drain 1 --strict", 1)))

@@ -3,6 +3,7 @@
 -- The cluster's described `stats` are the truth. From then on the policies see only what the brokers report.
 
 local Disks = require "veena.spec.disks"
+local controller = require "veena.spec.controller"
 local dice = require "veena.spec.dice"
 local leader = require "veena.spec.leader"
 
@@ -10,7 +11,7 @@ local leader = require "veena.spec.leader"
 ---@field seed? integer
 ---@field copy_rate? number bytes per second into one broker
 ---@field keep_s? number how long departed data stays
----@field report_s? number time between reports
+---@field report_s? number time between reports; with 0 they are always true, as those of ideal brokers
 ---@field late_s? number the longest delay of a report
 ---@field loss? number fraction of reports that never arrive
 ---@field noise? number relative standard deviation of each number other than `bytes` and `capacity`
@@ -24,7 +25,7 @@ local leader = require "veena.spec.leader"
 
 -- Each option's default, minimum and maximum.
 local OPTIONS = {
-  seed = { 1, 0, 2 ^ 53 }, copy_rate = { 100e6, 1, math.huge }, keep_s = { 600, 0, 86400 }, report_s = { 30, 1, 86400 },
+  seed = { 1, 0, 2 ^ 53 }, copy_rate = { 100e6, 1, math.huge }, keep_s = { 600, 0, 86400 }, report_s = { 30, 0, 86400 },
   late_s = { 0, 0, 86400 }, loss = { 0, 0, 1 }, noise = { 0, 0, 1 }, size_noise = { 0, 0, 1 }, growth = { 0, 0, 10 },
   stall = { 0, 0, 1 }, stall_s = { 900, 0, math.huge }, max_disk = { 0.85, 0, 1 },
   warm_up = { 1, 0, 1000 }, warm_up_s = { 60, 0, 86400 },
@@ -64,6 +65,9 @@ local function read_options(given)
   end
   for name, rule in pairs(OPTIONS) do
     options[name] = given[name] or rule[1]
+  end
+  if options.report_s > 0 and options.report_s < 1 then
+    error("brokers: report_s must be 0, or a number from 1 to 86400", 0)
   end
   return options
 end
@@ -160,6 +164,12 @@ function Brokers:forget(id)
   find_disk(self, id).is_removed = true
 end
 
+---Notes that a topic is being deleted.
+---@param topic string
+function Brokers:drop_topic(topic)
+  self.disks:drop_topic(topic)
+end
+
 ---Changes the true numbers of a partition. Its leader's next report has them.
 ---@param topic string
 ---@param partition integer
@@ -178,6 +188,9 @@ function Brokers:set_load(topic, partition, stats)
   end
   if stats.bytes then
     self.disks:resize(p, stats.bytes)
+  end
+  if self.options.report_s == 0 then
+    controller.set_load(self.cluster, { topic = topic, partition = partition, stats = stats })
   end
 end
 
@@ -267,6 +280,18 @@ local function send_reports(self)
   end
 end
 
+---@param items table[] gets a report on each copy
+local function add_progress(self, items)
+  local disks = self.disks
+  for _, p in ipairs(disks.active) do
+    if p.copy and not p.copy.to.down then
+      items[#items + 1] = { topic = p.topic, partition = p.partition,
+        progress = { copied_bytes = math.floor(p.copy.done), total_bytes = math.ceil(p.size * disks.growth) } }
+    end
+  end
+  return items
+end
+
 local function deliver_reports(self)
   local disks, items, waiting = self.disks, {}, {}
   for _, report in ipairs(self.in_transit) do
@@ -274,19 +299,23 @@ local function deliver_reports(self)
       waiting[#waiting + 1] = report
     else
       for _, item in ipairs(report) do -- The leader ignores a partition that the sender no longer leads.
-        items[#items + 1] = disks.by_name[item.topic .. "/" .. item.partition].owner == report.sender and item or nil
+        local p = disks.by_name[item.topic .. "/" .. item.partition]
+        if p and p.owner == report.sender then
+          items[#items + 1] = item
+        end
       end
       items[#items + 1] = report.stats and { member = report.sender.id, stats = report.stats }
     end
   end
-  for _, p in ipairs(disks.active) do
-    if p.copy and not p.copy.to.down then
-      items[#items + 1] = { topic = p.topic, partition = p.partition,
-        progress = { copied_bytes = math.floor(p.copy.done), total_bytes = math.ceil(p.size * disks.growth) } }
-    end
-  end
   self.in_transit = waiting
-  self.cluster:report(items, true)
+  self.cluster:report(add_progress(self, items), true)
+end
+
+-- The cluster keeps the sizes and the load true by itself, as long as it gets no report.
+local function show_progress(self)
+  for _, item in ipairs(add_progress(self, {})) do
+    controller.set_load(self.cluster, item)
+  end
 end
 
 -- ---- steps ----
@@ -317,6 +346,9 @@ function Brokers:with(records)
     if not self.disks.by_id[id] then
       self.disks:add_member(id)
       read_member(self, self.cluster:member(id))
+    elseif self.disks.by_id[id].is_removed then -- It has joined again.
+      self.disks.by_id[id].is_removed = nil
+      read_member(self, self.cluster:member(id))
     end
   end
   for _, topic in ipairs(records.topics or {}) do
@@ -330,15 +362,23 @@ end
 ---@param step fun(c: table, change: table, in_place: true) tells the cluster what they have done
 function Brokers:elapse(seconds, slow, step)
   local down, left = self:list_down(), seconds
+  local is_periodic = self.options.report_s > 0
   while left > 0 do
-    local part = math.min(left, self.options.report_s)
+    local part = left
+    if is_periodic then
+      part = math.min(left, self.options.report_s)
+    end
     local stalled = self.disks:list_stalled()
     local unfinished = self.disks:advance(part, self.overfills)
     step(self.cluster, { seconds = part, silent = down, complete = true, unfinished = unfinished, slow = slow,
       stalled = stalled }, true)
     self.disks:follow_active(self.cluster)
-    send_reports(self)
-    deliver_reports(self)
+    if is_periodic then
+      send_reports(self)
+      deliver_reports(self)
+    else
+      show_progress(self)
+    end
     left = left - part
   end
 end
@@ -389,7 +429,13 @@ end
 return function(c, options)
   local checked = read_options(options or {})
   local random = dice.new(math.floor(checked.seed))
-  local self = setmetatable({ cluster = c:report{}, options = checked, dice = random,
+  local cluster
+  if checked.report_s > 0 then
+    cluster = c:report{}
+  else
+    cluster = controller.copy(c)
+  end
+  local self = setmetatable({ cluster = cluster, options = checked, dice = random,
     disks = Disks.new(checked, random), in_transit = {}, overfills = {} }, Brokers)
   local members = c:members()
   for _, m in ipairs(members) do

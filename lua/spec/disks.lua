@@ -146,6 +146,32 @@ function Disks:follow_active(c)
   end
 end
 
+---@param list veena.Stored[]
+---@param topic string
+---@return veena.Stored[]
+local function without_topic(list, topic)
+  local rest = {}
+  for _, p in ipairs(list) do
+    if p.topic ~= topic then
+      table.insert(rest, p)
+    end
+  end
+  return rest
+end
+
+---Its data leaves the disks as that of a moved replica does.
+---@param topic string
+function Disks:drop_topic(topic)
+  for _, p in ipairs(self.partitions) do
+    if p.topic == topic then
+      self:follow{ topic = topic, partition = p.partition, replicas = {} }
+      self.by_name[p.name] = nil
+    end
+  end
+  self.partitions = without_topic(self.partitions, topic)
+  self.active = without_topic(self.active, topic)
+end
+
 ---@param p veena.Stored
 ---@param bytes number
 function Disks:resize(p, bytes)

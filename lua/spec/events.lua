@@ -85,7 +85,11 @@ function Events:change(records)
       end
     end
   end
-  self.cluster:with(changed, true)
+  if self.brokers then
+    self.brokers:with(changed)
+  else
+    self.cluster:with(changed, true)
+  end
   controller.register_members(self.cluster)
   if stopped[1] then
     controller.tick(self.cluster, { stopped = stopped, silent = self.silent })

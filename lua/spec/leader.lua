@@ -9,10 +9,12 @@ local own_reasons = require "veena.spec.own_reasons"
 local veena = require "veena.spec"
 
 local PASS_S = 10 -- the leader's timer
+local IDLE_PASS_S = 60 -- the longest step of a timeline with realistic brokers
 local IDEAL_PASSES, TIMED_PASSES = 2000, 100000
 local IDLE_PASSES_MAX = 20 -- in a row, while the policy reports that it is searching or waiting
 local LIMIT_S = 7 * 86400
 local EXACT_S = 900 -- For this long after a fault, the clock ticks every second. Then the steps grow.
+local EVENT_S = 3 -- in which a broker that has returned catches up, and gets its leaderships back
 local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then is taken to leave it alone.
 
 ---@class veena.TurnOptions
@@ -50,6 +52,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field ignores_rules? boolean the engine asks no rule of the rebalance
 ---@field sees_dead? boolean the liveness policy has a rule for dead members
 ---@field owed_moves integer how many of the moves that the last pass wanted have yet to start
+---@field active_s number when a timeline with realistic brokers last had a change or an event
 ---@field report table
 ---@field progress fun(changes: integer)
 ---@field observe? fun(turn: veena.Turn)
@@ -60,12 +63,13 @@ Run.__index = Run
 ---@field passes? integer
 ---@field deadline_ms? number no further pass starts after this value of veena.now_ms()
 ---@field run_s? number run for exactly this long
+---@field is_timeline? boolean the caller looks at single seconds, even with realistic brokers
 ---@field limit_s? number give up after this long
 ---@field quiet_s? number the time without a change after which the fleet counts as settled
 
 local leader = {}
 
----By cluster, the policies of its last turn. A run never changes its own.
+---By cluster, the policies of its last turn. A run never changes that table.
 ---@type table<table, table<string, userdata>>
 local last_policies = setmetatable({}, { __mode = "k" })
 
@@ -118,7 +122,7 @@ end
 ---@return veena.Run
 function leader.new(policies, cluster, progress)
   local run = { policies = {}, cluster = cluster, silent = {}, slow = {}, stalled = {}, departures = {}, paused = {},
-    owed_moves = 0, now_s = 0, fault_s = 0, progress = progress or function() end,
+    owed_moves = 0, now_s = 0, fault_s = 0, active_s = 0, progress = progress or function() end,
     report = { moves = {}, bytes = 0, unsized_moves = 0, leader_changes = 0, removed_replicas = 0, refused = {},
       passes = 0, converged = false, reason = "", verdicts = {}, reasons = {}, refused_verdicts = {} } }
   local given = leader.sort_by_kind(policies)
@@ -147,6 +151,19 @@ function leader.start(policies, c, progress)
   run.silent, run.slow = silent, slow
   controller.register_members(run.cluster)
   return run
+end
+
+---Replaces one policy, as a push does.
+---@param kind string
+---@param policy userdata
+function Run:set_policy(kind, policy)
+  local policies = {}
+  for name, active in pairs(self.policies) do
+    policies[name] = active
+  end
+  policies[kind] = policy
+  self.policies = policies -- A new table, so that no earlier plan stands for the next.
+  self.sees_dead = veena.fields(policies.liveness).sees_dead
 end
 
 ---Replaces the ideal brokers.
@@ -404,6 +421,35 @@ local function pace_realistic(run, limits, turn, idle)
   return math.max(PASS_S, math.min(run.brokers.options.report_s, run.brokers:next_copy_s() or math.huge))
 end
 
+---@return number seconds until a measure against a member ends; math.huge if none is active
+local function until_measure_ends_s(run)
+  local least = math.huge
+  for _, verdict in ipairs(run.report.verdicts) do
+    local left_s = verdict.at_s + (verdict.for_s or 0) - run.now_s
+    if left_s > 0 then
+      least = math.min(least, left_s)
+    end
+  end
+  return least
+end
+
+---As on a server, a plan follows soon after an event, a change, or the end of a copy or a measure. While nothing
+---happens, the steps grow like those between verdicts, so a policy's timer ends at most 5% late.
+---@param turn veena.Turn
+---@return number seconds until the next pass
+local function pace_timeline(run, _, turn, idle)
+  if idle == 0 or turn.awaits_handover or run.now_s - run.fault_s < EVENT_S then
+    run.active_s = run.now_s
+    return 1
+  end
+  local next_copy_s = run.brokers:next_copy_s()
+  local step = PASS_S
+  if not (next_copy_s or turn.is_examining or run.report.state == "searching") then
+    step = math.max(PASS_S, math.min(IDLE_PASS_S, (run.now_s - run.active_s) // 20))
+  end
+  return math.max(1, math.ceil(math.min(step, next_copy_s or step, until_measure_ends_s(run))))
+end
+
 local function default_quiet_s(run)
   local options = run.brokers and run.brokers.options
   return options and options.keep_s + options.late_s + 4 * options.report_s or 0
@@ -414,7 +460,12 @@ end
 ---@return boolean converged no copy is in flight, and the last `quiet_s` (at most half of the run) had no change
 function Run:settle(limits)
   local report, brokers = self.report, self.brokers
-  local pace = brokers and pace_realistic or pace_ideal
+  local pace = pace_ideal
+  if brokers and limits.is_timeline then
+    pace = pace_timeline
+  elseif brokers then
+    pace = pace_realistic
+  end
   local quiet_s = limits.quiet_s or default_quiet_s(self)
   local stop = self.now_s + (limits.run_s or limits.limit_s or brokers and LIMIT_S or math.huge)
   local busy_at, idle, decided = self.now_s, 0, false

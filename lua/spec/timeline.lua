@@ -4,7 +4,7 @@
 --   t:silence("b2"):advance(12)
 --   assert.equal("dead", t.cluster:member("b2").status)
 --
--- The leader's own controllers run, as in veena.simulate, and the brokers are ideal.
+-- The leader's own controllers run, as in veena.simulate, and the brokers are ideal by default.
 
 local controller = require "veena.spec.controller"
 local leader = require "veena.spec.leader"
@@ -13,7 +13,7 @@ local veena = require "veena.spec"
 ---@class veena.Timeline
 ---@field cluster table changed in place
 ---@field report table the verdicts and moves so far, as in a simulation's report
----@field package run veena.Run
+---@field run veena.Run only for the test kit
 local Timeline = {}
 Timeline.__index = Timeline
 
@@ -49,7 +49,11 @@ end
 ---@param ... nil a further argument is an error
 ---@return veena.Timeline
 function Timeline:silence(id, ...)
-  table.insert(begin_change(self, id, ...).silent, id)
+  local run = begin_change(self, id, ...)
+  table.insert(run.silent, id)
+  if run.brokers then
+    run.brokers:set_down(id, true)
+  end
   return self
 end
 
@@ -76,7 +80,11 @@ end
 ---@param ... nil a further argument is an error
 ---@return veena.Timeline
 function Timeline:stall(id, ...)
-  table.insert(begin_change(self, id, ...).stalled, id)
+  local run = begin_change(self, id, ...)
+  table.insert(run.stalled, id)
+  if run.brokers then
+    run.brokers:set(id, { stalled = true })
+  end
   return self
 end
 
@@ -141,7 +149,11 @@ function Timeline:set_load(topic, partition, stats)
   elseif not self.cluster:assignment(topic, partition) then
     error(("timeline: no partition %s/%d"):format(topic, partition), 2)
   end
-  controller.set_load(self.cluster, { topic = topic, partition = partition, stats = stats })
+  if self.run.brokers then
+    self.run.brokers:set_load(topic, partition, stats)
+  else
+    controller.set_load(self.cluster, { topic = topic, partition = partition, stats = stats })
+  end
   return self
 end
 
@@ -154,6 +166,9 @@ function Timeline:recover(id, ...)
   remove(run.slow, id)
   remove(run.stalled, id)
   run.slow[id] = nil
+  if run.brokers then
+    run.brokers:set(id, { stalled = false })
+  end
   run:apply_events{ alive = { id } }
   local member = run.cluster:member(id)
   if member.kind == "worker" and member.draining then
@@ -169,14 +184,15 @@ function Timeline:advance(seconds)
   if not (type(seconds) == "number" and seconds >= 0 and seconds < math.huge) then
     error("timeline: advance needs a number of seconds", 2)
   end
-  self.run:settle{ run_s = seconds }
+  self.run:settle{ run_s = seconds, is_timeline = true }
   return self
 end
 
 ---@param policies? table<string, userdata> by kind; the built-in policy replaces a missing one
 ---@param c table cluster; it stays unchanged
+---@param options? { brokers: veena.BrokerOptions? } with `brokers`, they are realistic
 ---@return veena.Timeline
-return function(policies, c)
+return function(policies, c, options)
   if type(policies or {}) ~= "table" or c == nil then
     error("timeline: expected policies by kind and a cluster, as in timeline({ liveness = policy }, cluster)", 2)
   end
@@ -186,5 +202,12 @@ return function(policies, c)
     end
   end
   local run = leader.start(policies, c)
+  if type(options) == "table" and options.brokers then
+    local brokers = veena.brokers(run.cluster, options.brokers)
+    for _, id in ipairs(run.silent) do
+      brokers:set_down(id, true)
+    end
+    run:use(brokers)
+  end
   return setmetatable({ run = run, cluster = run.cluster, report = run.report }, Timeline)
 end

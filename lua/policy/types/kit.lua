@@ -276,6 +276,16 @@ local KIT = [[
 ---@field load fun(self, id: string, metric: string, only_led?: boolean): number
 ---@field cluster spec.Cluster
 
+---@class spec.Replay
+---@field dead_marks { member: string, at_s: number }[]
+---@field leader_changes integer
+---@field copies integer
+---@field bytes? number
+---@field shard_moves integer
+---@field offline_s number
+---@field below_min_in_sync_s number
+---@field skipped { at_s: number, event: string, subject: string?, reason: string }[]
+
 ---@class spec.CheckOptions
 ---@field seed? integer
 ---@field clusters? integer
@@ -296,7 +306,8 @@ local KIT = [[
 ---@field shipped fun(kind: spec.Kind, params?: table<string, any>): spec.Policy
 ---@field params fun(policy: spec.Policy): table<string, any>
 ---@field try fun(policy: spec.Policy, c: spec.Cluster, arguments?: spec.TryArguments): spec.Trial
----@field timeline fun(policies: spec.Policies, c: spec.Cluster): spec.Timeline
+---@field timeline fun(policies: spec.Policies, c: spec.Cluster, o?: { brokers: spec.BrokerOptions? }): spec.Timeline
+---@field replay fun(policies: spec.Policies, incident: table, options?: { settings: table? }): spec.Replay
 ---@field settle fun(p: spec.Policies, c: spec.Cluster, o?: { passes: integer? }): spec.Cluster, integer, spec.Move[]
 ---@field simulate fun(policies: spec.Policies, c: spec.Cluster, scenario?: spec.Scenario): spec.Report, spec.Cluster
 ---@field score fun(c: spec.Cluster, options?: { site_tag: string? }): spec.Score

@@ -401,6 +401,7 @@ int spec_set_load(lua_State *L)
 	struct fsm_stats changes, stats;
 	const struct view_partition p = find_reported_partition(L, c, item);
 	const struct fsm_report_key key = view_partition_key(FSM_REPORT_PARTITION_STATS, &p);
+	read_progress(L, c, item, view_partition_key(FSM_REPORT_MOVE, &p));
 	if (!parse_numbers(L, item, "stats", &changes))
 		return 0;
 	if (!fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms))

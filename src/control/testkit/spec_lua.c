@@ -131,7 +131,9 @@ static LUA_JUMPS void add_tables(lua_State *L)
 
 void spec_add_lua(lua_State *L)
 {
-	static const char *const functions[] = { "settle", "check", "score", "simulate", "brokers", "timeline" };
+	static const char *const functions[] = {
+		"settle", "check", "score", "simulate", "brokers", "timeline", "replay"
+	};
 	offer_modules(L);
 	add_tables(L);
 	lua_pushcfunction(L, shipped);

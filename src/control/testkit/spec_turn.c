@@ -7,6 +7,7 @@
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_leader.h"
 #include "control/testkit/spec_reassign.h"
+#include "control/testkit/spec_replay.h"
 #include "control/view/view_replicas.h"
 
 /* A server plans again for what does not fit its window. A pass of a preview takes the whole plan instead. */
@@ -302,6 +303,7 @@ static LUA_JUMPS int open_controller(lua_State *L)
 		{ "copy", spec_copy },
 		{ "cordon", spec_cordon },
 		{ "count_partitions", spec_count_partitions },
+		{ "count_unavailable", spec_count_unavailable },
 		{ "disable_shortcuts", disable_shortcuts },
 		{ "dismiss_workers", dismiss_workers },
 		{ "end_maintenance", spec_end_maintenance },
@@ -314,6 +316,7 @@ static LUA_JUMPS int open_controller(lua_State *L)
 		{ "repair_params", spec_repair_params },
 		{ "use_placement", use_placement },
 		{ "set_load", spec_set_load },
+		{ "submit", spec_submit },
 		{ "tick", spec_tick },
 		{ "turn", turn },
 		{ NULL, NULL },

@@ -1,0 +1,96 @@
+-- veena.replay(policies, incident): run the outside events of a past period through timelines, and count the outcome.
+--
+-- The brokers have one timeline, and each group of workers has its own, because no policy sees them together.
+
+local Outcome = require "veena.spec.replay_outcome"
+local events = require "veena.spec.replay_events"
+local leader = require "veena.spec.leader"
+local veena = require "veena.spec"
+
+---@class veena.Incident
+---@field duration_s number
+---@field cluster table the brokers at the start, as veena.cluster takes them
+---@field worker_groups? { start_s: number?, cluster: table }[] one with `start_s` got its first worker then
+---@field policies? table<string, table> the texts that were active at the start, by kind, except the built-in ones
+---@field brokers? veena.BrokerOptions
+---@field events veena.IncidentEvent[] in the order of their times
+
+---@class veena.ReplayOptions
+---@field settings? table<string, any> these hold for the whole period
+---@field progress? fun(at_s: number) is called as the brokers' time passes
+
+---@param description table
+---@param settings table<string, any>
+---@return table cluster
+local function build_cluster(description, settings)
+  local cluster = veena.cluster(description)
+  if next(settings) then
+    cluster:with({ settings = settings }, true)
+  end
+  return cluster
+end
+
+---The load of a replay never changes, so periodic reports would only repeat it, at most of the replay's cost. They are
+---left out unless an option needs them.
+---@param given veena.BrokerOptions
+---@return veena.BrokerOptions
+local function choose_brokers(given)
+  for name in pairs(given) do
+    if name ~= "copy_rate" then
+      return given
+    end
+  end
+  return { copy_rate = given.copy_rate, report_s = 0 }
+end
+
+---@param fleet veena.ReplayedFleet
+---@param at_s number since the start of the incident
+local function advance_to(fleet, at_s)
+  local seconds = at_s - fleet.start_s - fleet.timeline.run.now_s
+  if seconds > 0.0005 then -- The log counts milliseconds.
+    fleet.timeline:advance(seconds)
+  end
+end
+
+---@param fleet veena.ReplayedFleet
+---@param incident veena.Incident
+local function play(fleet, incident)
+  fleet.outcome:watch(fleet.timeline.run, fleet.start_s, fleet.group ~= nil)
+  for _, event in ipairs(incident.events) do
+    if events.concerns(event, fleet.group) then
+      advance_to(fleet, event.at_s)
+      events.apply(fleet, event)
+      fleet.outcome:sample()
+    end
+  end
+  advance_to(fleet, incident.duration_s)
+  fleet.outcome:finish()
+end
+
+---@param policies? table<string, userdata> by kind. They hold for the whole period; the other kinds change as they did.
+---@param incident veena.Incident
+---@param options? veena.ReplayOptions
+---@return veena.ReplayFigures
+return function(policies, incident, options)
+  if type(incident) ~= "table" or type(incident.events) ~= "table" or type(incident.duration_s) ~= "number" then
+    error("replay: expected policies by kind and an incident, as `veena policy fixture --since` writes it", 2)
+  end
+  options = options or {}
+  local held = { policies = leader.sort_by_kind(policies), settings = options.settings or {} }
+  local first_policies = {}
+  for _, kind in ipairs(events.KINDS) do
+    first_policies[kind] = held.policies[kind] or events.load_policy(kind, (incident.policies or {})[kind])
+  end
+  local outcome = Outcome.new()
+  local timeline = veena.timeline(first_policies, build_cluster(incident.cluster, held.settings),
+    { brokers = choose_brokers(incident.brokers or {}) })
+  if options.progress then
+    function timeline.run.progress() options.progress(timeline.run.now_s) end
+  end
+  play({ timeline = timeline, start_s = 0, held = held, outcome = outcome }, incident)
+  for i, group in ipairs(incident.worker_groups or {}) do
+    timeline = veena.timeline(first_policies, build_cluster(group.cluster, events.worker_settings(held.settings)))
+    play({ timeline = timeline, group = i, start_s = group.start_s or 0, held = held, outcome = outcome }, incident)
+  end
+  return outcome:figures()
+end

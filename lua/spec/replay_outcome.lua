@@ -1,0 +1,125 @@
+-- Count what happens in a replay. src/service/replay/outcome.c counts the same in the log.
+
+local controller = require "veena.spec.controller"
+
+---@class veena.ReplayFigures
+---@field dead_marks { member: string, at_s: number }[] brokers and servers that were marked dead, and expired workers
+---@field leader_changes integer
+---@field copies integer that were started
+---@field bytes? number of those copies; nil if no size is known
+---@field shard_moves integer
+---@field offline_s number summed over the partitions and shards
+---@field below_min_in_sync_s number summed over the partitions
+---@field skipped? { at_s: number, event: string, subject: string?, reason: string }[] events that could not be applied
+
+---@class veena.ReplayOutcome
+---@field total veena.ReplayFigures
+---@field package run veena.Run the one that is being watched
+---@field package start_s number when that run began
+---@field package has_workers boolean
+---@field package sampled_s number
+---@field package offline integer partitions, since `sampled_s`
+---@field package below_min integer
+---@field package dead table<string, true> the silent members that were dead then
+local Outcome = {}
+Outcome.__index = Outcome
+
+---@return veena.ReplayOutcome
+function Outcome.new()
+  local total = { dead_marks = {}, leader_changes = 0, copies = 0, shard_moves = 0, offline_s = 0,
+    below_min_in_sync_s = 0, skipped = {} }
+  return setmetatable({ total = total }, Outcome)
+end
+
+---@param seconds number
+---@return number
+local function round_to_ms(seconds)
+  return math.floor(seconds * 1000 + 0.5) / 1000
+end
+
+---A broker that has stopped cleanly keeps its replicas until the liveness policy gives it up.
+---@param run veena.Run
+---@return table<string, true>
+local function find_dead(run)
+  local dead = {}
+  for _, id in ipairs(run.silent) do
+    local member = run.cluster:member(id)
+    if member and member.status ~= "alive" and not member.awaits_verdict then
+      dead[id] = true
+    end
+  end
+  return dead
+end
+
+---Adds the time since the last sample, and notes the present state.
+function Outcome:sample()
+  local run = self.run
+  local total = self.total
+  total.offline_s = total.offline_s + self.offline * (run.now_s - self.sampled_s)
+  total.below_min_in_sync_s = total.below_min_in_sync_s + self.below_min * (run.now_s - self.sampled_s)
+  self.sampled_s = run.now_s
+  self.offline, self.below_min = controller.count_unavailable(run.cluster)
+  local dead = find_dead(run)
+  for id in pairs(dead) do
+    if not self.dead[id] then
+      table.insert(total.dead_marks, { member = id, at_s = round_to_ms(self.start_s + run.now_s) })
+    end
+  end
+  self.dead = dead
+end
+
+---Follows a run until `finish`.
+---@param run veena.Run
+---@param start_s number
+---@param has_workers boolean
+function Outcome:watch(run, start_s, has_workers)
+  self.run = run
+  self.start_s = start_s
+  self.has_workers = has_workers
+  self.sampled_s = run.now_s
+  self.offline = 0
+  self.below_min = 0
+  self.dead = find_dead(run)
+  function run.observe() self:sample() end
+  self:sample()
+end
+
+---@param bytes? number
+function Outcome:count_move(bytes)
+  local total = self.total
+  if self.has_workers then
+    total.shard_moves = total.shard_moves + 1
+    return
+  end
+  total.copies = total.copies + 1
+  if bytes then
+    total.bytes = (total.bytes or 0) + bytes
+  end
+end
+
+function Outcome:finish()
+  self:sample()
+  self.total.leader_changes = self.total.leader_changes + self.run.report.leader_changes
+  for _, move in ipairs(self.run.report.moves) do
+    self:count_move(move.bytes)
+  end
+end
+
+---@return veena.ReplayFigures
+function Outcome:figures()
+  local total = self.total
+  table.sort(total.dead_marks, function(a, b)
+    if a.at_s ~= b.at_s then
+      return a.at_s < b.at_s
+    end
+    return a.member < b.member
+  end)
+  if total.copies == 0 then
+    total.bytes = 0
+  end
+  total.offline_s = round_to_ms(total.offline_s)
+  total.below_min_in_sync_s = round_to_ms(total.below_min_in_sync_s)
+  return total
+end
+
+return Outcome

@@ -1,0 +1,121 @@
+local veena = require "veena.spec"
+
+local FEATURES = { "lease", "min_in_sync", "fencing", "log_ends", "load", "protocol_6" }
+local GB = 1e9
+
+-- Four brokers, and eight partitions of 1 GB with three replicas.
+local function describe_brokers()
+  local fleet = { members = {}, topics = { { name = "t", partitions = 8, replicas = 3, min_in_sync = 2 } },
+    assignments = {} }
+  for i = 1, 4 do
+    fleet.members[i] = { id = "b" .. i, features = FEATURES, stats = { bytes = 6 * GB, capacity = 100 * GB } }
+  end
+  for p = 0, 7 do
+    local replicas = { "b" .. p % 4 + 1, "b" .. (p + 1) % 4 + 1, "b" .. (p + 2) % 4 + 1 }
+    table.insert(fleet.assignments,
+      { topic = "t", partition = p, owner_id = replicas[1], replicas = replicas, stats = { bytes = GB } })
+  end
+  return fleet
+end
+
+local function incident(events, duration_s)
+  return { duration_s = duration_s or 900, cluster = describe_brokers(), events = events }
+end
+
+local function rebuilding(after_s)
+  return { rebalance = veena.shipped("rebalance", { replace_dead_after_s = after_s }) }
+end
+
+local B1_DIES = { at_s = 5, event = "silence", member = "b1" }
+local REBUILD_TEXT = { source = '--!veena 2\nreturn (require "shipped.rebalance")',
+  params = { replace_dead_after_s = 60 } }
+
+describe("veena.replay", function()
+  it("makes the controllers' decisions again, under the policies of the time or a candidate", function()
+    local past = veena.replay({}, incident{ B1_DIES })
+    assert.same({ { member = "b1", at_s = 36 } }, past.dead_marks)
+    assert.equal(2, past.leader_changes)
+    assert.equal(0, past.copies)
+    local candidate = veena.replay(rebuilding(60), incident{ B1_DIES })
+    assert.equal(6, candidate.copies)
+    assert.equal(6 * GB, candidate.bytes)
+  end)
+
+  it("sums the time in which partitions rejected writes", function()
+    local outcome = veena.replay({}, incident{ B1_DIES, { at_s = 5, event = "silence", member = "b2" },
+      { at_s = 115, event = "recover", member = "b2" } })
+    -- Four partitions have both. Their silence is noticed after 10 s, and b2 catches up in a second.
+    assert.near(4 * 100, outcome.below_min_in_sync_s, 8)
+  end)
+
+  it("lets a copy take as long as its size needs", function()
+    local slow = incident({ B1_DIES }, 200)
+    slow.cluster.settings = { max_moves = 1 }
+    slow.brokers = { copy_rate = GB / 60 }
+    -- The first starts after a minute of silence, and each takes another minute.
+    assert.equal(3, veena.replay(rebuilding(60), slow).copies)
+  end)
+
+  it("follows the pushes, pauses and settings of the time, except for what the candidate holds", function()
+    local push = { at_s = 100, event = "push", kind = "rebalance", policy = REBUILD_TEXT }
+    assert.equal(6, veena.replay({}, incident{ B1_DIES, push }).copies)
+    assert.equal(0, veena.replay({ rebalance = veena.shipped("rebalance") }, incident{ B1_DIES, push }).copies)
+    local pause = { at_s = 50, event = "pause", kind = "rebalance" }
+    assert.equal(0, veena.replay({}, incident{ B1_DIES, pause, push }).copies)
+    local patient = incident{ { at_s = 1, event = "set", name = "dead_after_s", value = 100 }, B1_DIES }
+    assert.equal(106, veena.replay({}, patient).dead_marks[1].at_s)
+    assert.equal(56, veena.replay({}, patient, { settings = { dead_after_s = 50 } }).dead_marks[1].at_s)
+  end)
+
+  it("applies every event of an operator", function()
+    local outcome = veena.replay({}, incident{
+      { at_s = 1, event = "pause", kind = "rebalance" },
+      { at_s = 1, event = "join", member = "b5", kind = "broker", tags = {} },
+      { at_s = 2, event = "declare", member = "b5", kind = "broker", placeable = true, tags = { rack = "r" } },
+      { at_s = 3, event = "label", member = "b5", labels = { a = "line\n]]" } },
+      { at_s = 4, event = "cordon", member = "b5" },
+      { at_s = 5, event = "uncordon", member = "b5" },
+      { at_s = 6, event = "start_maintenance", member = "b2", for_s = 600 },
+      { at_s = 7, event = "end_maintenance", member = "b2" },
+      { at_s = 8, event = "drain", member = "b2" },
+      { at_s = 9, event = "cancel_drain", member = "b2" },
+      { at_s = 10, event = "move", topic = "t", partition = 0, from = "b3", to = "b5" },
+      { at_s = 11, event = "pin", topic = "t", partition = 1 },
+      { at_s = 12, event = "unpin", topic = "t", partition = 1 },
+      { at_s = 13, event = "elect", topic = "t", partition = 1, to = "b3" },
+      { at_s = 13, event = "elect", topic = "t", partition = 2, to = "b1" },
+      { at_s = 14, event = "put_topic", topic = "u", record = { name = "u", id = "00000000000000aa", partitions = 3 },
+        stats = { [0] = { bytes = GB } } },
+      { at_s = 15, event = "put_topic", topic = "u",
+        record = { name = "u", id = "00000000000000aa", partitions = 4, replicas = 2, min_in_sync = 2 } },
+      { at_s = 16, event = "delete_topic", topic = "u" },
+      { at_s = 17, event = "silence", member = "b4" },
+      { at_s = 100, event = "remove", member = "b4" },
+      { at_s = 110, event = "join", member = "b6", kind = "broker", tags = {} },
+    })
+    assert.same({}, outcome.skipped)
+    assert.equal(1, outcome.copies)
+    assert.equal(GB, outcome.bytes)
+  end)
+
+  it("lists an event that is impossible in the replay, and rejects an unknown one", function()
+    local outcome = veena.replay({}, incident({ { at_s = 1, event = "remove", member = "b1" },
+      { at_s = 2, event = "stop", member = "b9" } }, 10))
+    assert.same({ { at_s = 1, event = "remove", subject = "b1", reason = "not_draining" },
+      { at_s = 2, event = "stop", subject = "b9", reason = "member_not_found" } }, outcome.skipped)
+    assert.error_matches(function() veena.replay({}, incident{ { at_s = 1, event = "explode" } }) end, "unknown event")
+  end)
+
+  it("moves the shards of a worker that expires, in a group that began during the period", function()
+    local with_workers = incident({
+      { at_s = 11, event = "join", member = "w2", kind = "worker", tags = {}, group = 1 },
+      { at_s = 100, event = "silence", member = "w1", group = 1 },
+    }, 200)
+    with_workers.worker_groups = { { start_s = 10,
+      cluster = { members = { { id = "w1", kind = "worker" } }, topics = { { name = "jobs", partitions = 8 } } } } }
+    local outcome = veena.replay({}, with_workers)
+    assert.equal("w1", outcome.dead_marks[1].member)
+    assert.equal(4 + 4, outcome.shard_moves)
+    assert.equal(0, outcome.copies)
+  end)
+end)

@@ -2159,6 +2159,39 @@ paths:
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [remotes]
+  "/v1/replay":
+    get:
+      operationId: replay
+      summary: "Get the starting state, the events and the outcome of a past period"
+      description: "Permission: admin."
+      parameters:
+        - name: since_ms
+          in: query
+          description: "The start of the period, in Unix ms; the default is the oldest possible time"
+          schema: { type: integer, format: int64, minimum: 0 }
+        - name: until_ms
+          in: query
+          description: "The end of the period, in Unix ms; the default is now"
+          schema: { type: integer, format: int64, minimum: 1 }
+        - { $ref: "#/components/parameters/min_index" }
+        - { $ref: "#/components/parameters/max_age_ms" }
+        - { $ref: "#/components/parameters/consistency" }
+        - { $ref: "#/components/parameters/if_none_match" }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/replay" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [replay]
   "/v1/replicas/fetch":
     post:
       operationId: replicas_fetch
@@ -4381,6 +4414,10 @@ components:
         format: { type: integer, description: "The version of the stored format", format: int64, minimum: 0 }
         verified: { type: boolean, description: "False while the server's state waits to be verified" }
       required: [format, verified, disputed]
+    dead_mark:
+      type: object
+      properties: { member: { type: string }, time_ms: { type: integer, format: int64, minimum: 0 } }
+      required: [member, time_ms]
     decision:
       type: object
       properties:
@@ -6443,6 +6480,52 @@ components:
         - revision
         - created_at_ms
         - created_by
+    replay:
+      type: object
+      properties:
+        end_ms: { type: integer, format: int64, minimum: 0 }
+        events: { type: array, items: { $ref: "#/components/schemas/replay_event" } }
+        format: { type: integer, format: int64, minimum: 0 }
+        outcome: { $ref: "#/components/schemas/replay_outcome" }
+        policies: { type: object, additionalProperties: {} }
+        start_ms: { type: integer, format: int64, minimum: 0 }
+        stateless_topics: { type: array, items: {} }
+        view: { type: object, additionalProperties: {} }
+        worker_groups: { type: array, items: {} }
+      required: [start_ms, end_ms, format, view, worker_groups, stateless_topics, policies, events, outcome]
+    replay_event:
+      type: object
+      properties:
+        name: { type: string }
+        event: { type: string }
+        for_s: { type: integer, format: int64 }
+        from: { type: string }
+        kind: { type: string }
+        labels: { type: object, additionalProperties: { type: string } }
+        member: { type: string }
+        partition: { type: integer, format: int64, minimum: 0 }
+        placeable: { type: boolean }
+        policy: { type: object, additionalProperties: {} }
+        record: { type: object, additionalProperties: {} }
+        tags: { type: object, additionalProperties: { type: string } }
+        text: { type: string }
+        time_ms: { type: integer, format: int64, minimum: 0 }
+        to: { type: string }
+        topic: { type: string }
+        topics: { type: array, items: { type: string } }
+        value: { anyOf: [{ type: string }, { type: number }] }
+        version: { type: integer, format: int64, minimum: 0 }
+      required: [time_ms, event]
+    replay_outcome:
+      type: object
+      properties:
+        below_min_in_sync_ms: { type: integer, format: int64, minimum: 0 }
+        copies: { type: integer, format: int64, minimum: 0 }
+        dead_marks: { type: array, items: { $ref: "#/components/schemas/dead_mark" } }
+        leader_changes: { type: integer, format: int64, minimum: 0 }
+        offline_ms: { type: integer, format: int64, minimum: 0 }
+        shard_moves: { type: integer, format: int64, minimum: 0 }
+      required: [dead_marks, copies, leader_changes, shard_moves, offline_ms, below_min_in_sync_ms]
     replica:
       type: object
       properties:

@@ -52,6 +52,7 @@ struct control *control_new(const struct control_options *o)
 {
 	struct control *c = mem_zalloc(sizeof(*c));
 	c->node = o->node;
+	c->policy_dir = o->policy_dir ? mem_strdup(o->policy_dir) : NULL;
 	c->log_ends = o->log_ends;
 	c->reports = o->reports;
 	memcpy(c->flags, o->flags, sizeof(c->flags));
@@ -86,6 +87,7 @@ void control_free(struct control *c)
 	heartbeats_fini(&c->heartbeats);
 	lane_shared_fini(&c->shared);
 	decisions_free(c->decisions);
+	mem_free(c->policy_dir);
 	mem_free(c);
 }
 

@@ -22,6 +22,7 @@ struct requests {
 
 struct control {
 	struct node *node;
+	char *policy_dir; /* NULL: there is none */
 	struct fsm_reports *reports;
 	struct fsm_progress *log_ends;
 	int64_t flags[FSM_SETTING_COUNT];  /* values of the settings that are not patched */
@@ -32,6 +33,11 @@ struct control {
 	struct passes passes, failover;
 	struct heartbeats heartbeats;
 };
+
+/* past_view.c: see svc_control_put_past_view and svc_control_put_past_policy. */
+MUST_CHECK int past_view_put(void *control, const struct svc_past_view *past, struct json_writer *w);
+void past_view_put_policy(void *control, struct store_txn *txn, enum policy_kind kind, const char *key,
+                          struct json_writer *w);
 
 void requests_init(struct requests *r, struct control *c, const char *policy_dir);
 void requests_fini(struct requests *r);

@@ -264,5 +264,7 @@ void report_register(struct control *c)
 	    .request = on_request,
 	    .leaders_accused = leaders_accused,
 	    .wake = wake_passes,
+	    .put_past_view = past_view_put,
+	    .put_past_policy = past_view_put_policy,
 	});
 }

@@ -125,7 +125,8 @@ static void say(const struct node *n, const struct node_room *now, const char *h
 
 static bool is_copying(const struct node *n)
 {
-	return n->snap.take.running || atomic_load(&n->snap.prune.busy) || node_compaction_is_running(n);
+	return n->snap.take.running || atomic_load(&n->snap.prune.busy) || node_compaction_is_running(n) ||
+	       atomic_load(&n->snap.open_backups) > 0;
 }
 
 static void judge(struct node *n)

@@ -60,7 +60,8 @@ struct node_snapshot_side {
 	struct node_reply_list asking;  /* for the next one */
 	struct node_reply_list waiting; /* for the one being taken */
 	struct node_snapshots shown;
-	size_t sends; /* chunks being read */
+	size_t sends;                  /* chunks being read */
+	_Atomic uint32_t open_backups; /* any thread; see snapshot/backup.h */
 };
 
 /* A chunk on its way to a peer: consensus makes it, the pool reads it, consensus sends and frees it. */

@@ -15,6 +15,17 @@ int64_t svc_control_silence_ms(struct str member)
 	return control.silence_ms ? control.silence_ms(control.arg, member) : -1;
 }
 
+int svc_control_put_past_view(const struct svc_past_view *past, struct json_writer *w)
+{
+	return control.put_past_view ? control.put_past_view(control.arg, past, w) : ERR_CLOSED;
+}
+
+void svc_control_put_past_policy(struct store_txn *txn, enum policy_kind kind, const char *key, struct json_writer *w)
+{
+	if (control.put_past_policy)
+		control.put_past_policy(control.arg, txn, kind, key, w);
+}
+
 void svc_control_note_heartbeat(struct str member, bool lease_valid)
 {
 	if (control.heartbeat)

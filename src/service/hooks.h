@@ -17,6 +17,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "codec/json.h"
+#include "fsm/members/members.h"
 #include "model/entry.h"
 #include "model/move_queue.h"
 #include "model/policies.h"
@@ -232,6 +233,16 @@ struct svc_queue {
 /* Each is called on http threads. */
 enum svc_request_event { SVC_REQUEST_ARRIVED, SVC_REQUEST_SERVED, SVC_REQUEST_POSTPONED };
 
+/* An earlier state, which a replay starts from. */
+struct svc_past_view {
+	struct fsm *fsm;
+	struct store_txn *txn;
+	const struct fsm_members *members;
+	uint64_t time_ms, steady_ms;
+	struct str leader; /* empty if it is not known */
+	size_t bytes_max;  /* of the whole response */
+};
+
 struct svc_control_hooks {
 	void *arg;
 	size_t (*faults)(void *arg, struct svc_policy_fault out[SVC_POLICY_FAULTS_MAX]); /* how many */
@@ -263,12 +274,20 @@ struct svc_control_hooks {
 	void (*request)(void *arg, struct str member, enum svc_request_event event);
 	uint32_t (*leaders_accused)(void *arg);
 	void (*wake)(void *arg);
+	int (*put_past_view)(void *arg, const struct svc_past_view *past, struct json_writer *w);
+	void (*put_past_policy)(void *arg, struct store_txn *txn, enum policy_kind kind, const char *key,
+	                        struct json_writer *w);
 };
 void svc_set_control(const struct svc_control_hooks *hooks); /* copied; NULL: there is no control plane */
 
 /* Without a control plane: nothing. */
 /* How long veena has not heard the member's broker, to within a second. -1: unknown. */
 int64_t svc_control_silence_ms(struct str member);
+/* Writes the fields `view` and `worker_groups`. ERR_FULL: they are too large. Work pool. */
+MUST_CHECK int svc_control_put_past_view(const struct svc_past_view *past, struct json_writer *w);
+/* Writes the policy that is pushed in `txn`, or else today's file, as the field `key`. Writes nothing for the built-in
+ * policy. Work pool. */
+void svc_control_put_past_policy(struct store_txn *txn, enum policy_kind kind, const char *key, struct json_writer *w);
 /* A valid heartbeat has arrived and is not yet applied. */
 void svc_control_note_heartbeat(struct str member, bool lease_valid);
 /* A broker is not blamed for the time that its report waits here. Each arrival needs one of the other events. */

@@ -45,6 +45,10 @@ PARAM(first_partition, "first", "Start at this partition", NUMBER(first), .max =
 PARAM(page_token, "page_token", "The next_page_token of the previous page", TEXT(page_token));
 PARAM(since, "since", "Start after this log index", NUMBER(since), .second = AT(has_since, bool : 0),
       .error = "since must be a log index (a non-negative integer)");
+PARAM(since_ms, "since_ms", "The start of the period, in Unix ms; the default is the oldest possible time",
+      NUMBER(since_ms), .max = INT64_MAX, .error = "since_ms must be a Unix time in milliseconds");
+PARAM(until_ms, "until_ms", "The end of the period, in Unix ms; the default is now", NUMBER(until_ms), .min = 1,
+      .max = INT64_MAX, .error = "until_ms must be a Unix time in milliseconds");
 PARAM(worker_version, "version", "The highest version that the worker has seen", NUMBER(since),
       .error = "version must be a non-negative integer");
 PARAM(prefix, "prefix", "Match topic names that start with this", TEXT(prefix));

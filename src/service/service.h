@@ -109,13 +109,14 @@ struct svc_request {
 	bool no_bookkeeping;       /* the log: only changes and decisions */
 	bool dry_run;              /* a write: validate it, but change nothing */
 	bool has_since;
-	raft_index since;      /* only log entries or changes after this index */
-	uint32_t domains;      /* of a watch: bit per enum fsm_domain; 0: none named */
-	bool initial;          /* of a watch: the state first */
-	bool only_changes;     /* of a watch of routes: patches after the first table */
-	struct str topics_of;  /* of a watch: only this member's topics */
-	raft_index seen_index; /* the highest index that a broker has acted on */
-	struct str cluster;    /* id that this cluster must have */
+	raft_index since;            /* only log entries or changes after this index */
+	uint64_t since_ms, until_ms; /* Unix time of a replayed period; 0: not given */
+	uint32_t domains;            /* of a watch: bit per enum fsm_domain; 0: none named */
+	bool initial;                /* of a watch: the state first */
+	bool only_changes;           /* of a watch of routes: patches after the first table */
+	struct str topics_of;        /* of a watch: only this member's topics */
+	raft_index seen_index;       /* the highest index that a broker has acted on */
+	struct str cluster;          /* id that this cluster must have */
 
 	struct str if_match, if_none_match; /* header fields as received; p NULL: none */
 	struct str session;                 /* the same: ID:SESSION of a broker */

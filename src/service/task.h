@@ -63,6 +63,8 @@ struct svc_shared {
 	struct remote_limiter *remote_limiter; /* remotes_guard.c */
 	struct fsm_reports *reports;
 	struct fsm_progress *leos; /* progress.h */
+	/* Each of these copies the database on the work pool, so only one runs at a time. */
+	_Atomic bool is_writing_backup, is_replaying;
 };
 
 enum svc_task_state {

@@ -142,6 +142,14 @@ return {
 		change?:log_change]],
 	log_change = "subject text bookkeeping:bool time_ms?:uint",
 	log_command = "type:uint name args?:any{}",
+	replay = [[start_ms:uint end_ms:uint format:uint view:any{} worker_groups:any[] stateless_topics:any[] policies:any{}
+		events:replay_event[] outcome:replay_outcome]],
+	replay_event = [[time_ms:uint event member? kind? placeable?:bool tags?:string{} labels?:string{} topics?:string[]
+		for_s?:int topic? record?:any{} partition?:uint from? to? name? value?:string|number version?:uint policy?:any{}
+		text?]],
+	replay_outcome = [[dead_marks:dead_mark[] copies:uint leader_changes:uint shard_moves:uint offline_ms:uint
+		below_min_in_sync_ms:uint]],
+	dead_mark = "member time_ms:uint",
 	setting = "name value:int",
 	fleet_setting = "name:(site_tag,subsite_tags,pool_tag,weight_tag,max_disk) value:string|number",
 

@@ -14,6 +14,7 @@
 
 #include <cmocka.h>
 
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,6 +30,8 @@
 #include "model/records.h"
 #include "model/rules.h"
 #include "node/gossip.h"
+#include "node/snapshot/backup.h"
+#include "node/snapshot/past.h"
 #include "service/errors.h"
 #include "service/hooks.h"
 #include "service/service.h"
@@ -72,6 +75,11 @@ struct node {
 	raft_index log_first;        /* what is older is compacted away */
 	struct node_history *history;
 	bool snapshot_asked;
+	struct {
+		const char *path; /* the file that a backup gets; without it, writing one fails */
+		raft_index index;
+		bool is_asked;
+	} backup;
 	struct node_reply_to snapshot;
 	struct node_change *change; /* the one asked for; one hold */
 	char heir[RAFT_NAME_MAX + 1];
@@ -301,6 +309,45 @@ bool node_ask_snapshot(struct node *n, struct node_reply_to reply)
 	n->snapshot_asked = true;
 	n->snapshot = reply;
 	return true;
+}
+
+int node_backup_open(struct node *n, uint64_t cluster_id, struct node_backup *out, struct err *e)
+{
+	(void)cluster_id;
+	const int fd = n->backup.path ? open(n->backup.path, O_RDONLY | O_CLOEXEC) : -1;
+	n->backup.is_asked = true;
+	if (fd < 0)
+		return err_set(e, ERR_IO, "the backup could not be written");
+	*out = (struct node_backup){ n, fd, n->backup.index, (uint64_t)lseek(fd, 0, SEEK_END) };
+	return 0;
+}
+
+void node_backup_close(struct node_backup *b)
+{
+	if (b->node)
+		close(b->fd);
+	b->node = NULL;
+}
+
+/* This node keeps no snapshot, so it has no earlier state. */
+int node_past_open(struct node *n, uint64_t time_ms, struct fsm **out, uint64_t *base_ms, struct err *e)
+{
+	(void)n;
+	(void)time_ms;
+	*out = NULL;
+	*base_ms = 0;
+	return err_set(e, ERR_NOTFOUND, "the log continues no snapshot");
+}
+
+int node_past_read(struct node *n, const struct fsm *past, raft_index last, struct entry out[NODE_HISTORY_ENTRIES],
+                   size_t *count, struct err *e)
+{
+	(void)n;
+	(void)past;
+	(void)last;
+	(void)out;
+	*count = 0;
+	return err_set(e, ERR_NOTFOUND, "the log continues no snapshot");
 }
 
 enum node_fault node_promotion_fault(const struct node_status *s, uint32_t at, uint64_t now_ms, char *why, size_t cap)

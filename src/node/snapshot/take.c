@@ -22,7 +22,8 @@
 #include "base/fault.h"
 #include "base/mem.h"
 
-#define HEARTBEAT_BYTES_MIN (16u << 20)
+/* The log reaches back at least one snapshot, and a replay needs it overnight; see docs/reference/replay.md. */
+#define HEARTBEAT_BYTES_MIN (96u << 20)
 #define RECORD_HEADER_BYTES 64 /* of an entry in the log */
 
 #define DEFAULT_ENTRIES 8192

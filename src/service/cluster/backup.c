@@ -10,9 +10,11 @@
 
 #include "base/fs.h"
 #include "base/mem.h"
-#include "service/task.h"
+#include "node/snapshot/backup.h"
+#include "service/reads.h"
 
 #define READ_MS 60000 /* a disk that takes longer for one piece serves nobody */
+#define TURN_POLL_MS 20
 
 /* ---- the hash ---- */
 
@@ -49,10 +51,10 @@ struct svc_backup {
 	struct job job;
 	_Atomic uint32_t refs;
 	const struct svc_task *task; /* waits for the piece */
-	const char *data_dir;
-	raft_index index;
-	int fd;
-	uint64_t file_len, at;
+	struct svc_shared *shared;
+	uint64_t cluster_id;
+	struct node_backup file;
+	uint64_t at;
 	EVP_MD_CTX *hash;
 	bool is_over; /* the trailer was the last piece */
 	size_t len;
@@ -63,50 +65,16 @@ static void unref(struct svc_backup *b)
 {
 	if (!b || atomic_fetch_sub(&b->refs, 1) > 1)
 		return;
-	if (b->fd >= 0)
-		close(b->fd);
+	node_backup_close(&b->file);
 	EVP_MD_CTX_free(b->hash);
 	mem_free(b);
 }
 
-static int open_named(struct svc_backup *b, const struct snapfile *f, struct err *e)
-{
-	struct snapfile_info *info = mem_alloc(sizeof(*info));
-	char path[SNAPFILE_PATH_MAX];
-	const int rc = snapfile_read_named(b->data_dir, f->index, f->term, info, e);
-
-	b->file_len = info->file_len;
-	mem_free(info);
-	if (rc)
-		return rc;
-	snapfile_path(b->data_dir, f->index, f->term, path);
-	b->fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	if (b->fd < 0)
-		return err_set_errno(e, ERR_IO, errno, "could not open %s", path);
-	b->index = f->index;
-	return 0;
-}
-
-/* The snapshot that was taken, or a newer one: where many ask, it may have been pruned already. Once it is open it
- * stays readable. */
-static int open_file(struct svc_backup *b, struct err *e)
-{
-	struct snapfiles files = { 0 };
-	int rc = snapfiles_list(b->data_dir, &files, e);
-
-	if (rc == 0)
-		rc = err_set(e, ERR_NOTFOUND, "the snapshot at index %" PRIu64 " no longer exists", b->index);
-	for (size_t i = 0; rc && i < files.count && files.v[i].index >= b->index; i++)
-		rc = open_named(b, &files.v[i], e);
-	snapfiles_fini(&files);
-	return rc;
-}
-
 static int read_piece(struct svc_backup *b, struct err *e)
 {
-	const uint64_t left = b->file_len - b->at;
+	const uint64_t left = b->file.bytes - b->at;
 	const size_t want = left < sizeof(b->piece) ? (size_t)left : sizeof(b->piece);
-	const int rc = fs_read_exact(b->fd, b->piece, want, b->at, "the snapshot", e);
+	const int rc = fs_read_exact(b->file.fd, b->piece, want, b->at, "the snapshot", e);
 
 	if (rc)
 		return rc;
@@ -120,13 +88,7 @@ static int read_piece(struct svc_backup *b, struct err *e)
 static int read_next(struct svc_backup *b, struct err *e)
 {
 	b->len = 0;
-	if (b->fd < 0) {
-		const int rc = open_file(b, e);
-
-		if (rc)
-			return rc;
-	}
-	if (b->at < b->file_len)
+	if (b->at < b->file.bytes)
 		return read_piece(b, e);
 	if (b->is_over)
 		return 0;
@@ -143,7 +105,7 @@ static void run_read_job(struct job *j)
 	const int rc = read_next(b, &e);
 
 	if (rc)
-		log_error("backup.unread", "index=%" PRIu64 " offset=%" PRIu64 " reason=\"%s\"", b->index, b->at,
+		log_error("backup.unread", "index=%" PRIu64 " offset=%" PRIu64 " reason=\"%s\"", b->file.index, b->at,
 		          e.msg);
 	unref(b);
 	svc_task_complete(t, rc);
@@ -163,7 +125,7 @@ static void read_for(struct svc_task *t, struct svc_backup *b)
 
 uint64_t svc_backup_bytes(const struct svc_backup *b)
 {
-	return b->file_len + BACKUP_TRAILER_BYTES;
+	return b->file.bytes + BACKUP_TRAILER_BYTES;
 }
 
 struct str svc_backup_piece(const struct svc_backup *b)
@@ -209,7 +171,7 @@ static void on_opened(struct svc_task *t, enum svc_wake why)
 	t->data = NULL;
 	if (why == SVC_WAKE_COMPLETED && t->completion.code == 0) {
 		a.status = 200;
-		a.index = a.backup->index;
+		a.index = a.backup->file.index;
 		a.content_type = "application/octet-stream";
 	} else {
 		svc_fail(&a, 503, "snapshot_failed", NULL, "cannot read the snapshot; see this node's log");
@@ -226,19 +188,73 @@ static void free_unsent(struct svc_task *t)
 	svc_backup_free(t->data);
 }
 
-void svc_backup_begin(struct svc_task *t, raft_index index)
+static void run_write_job(struct job *j)
 {
+	struct svc_backup *b = CONTAINER_OF(j, struct svc_backup, job);
+	const struct svc_task *t = b->task;
+	struct err e = { 0 };
+	const int rc = node_backup_open(b->shared->node, b->cluster_id, &b->file, &e);
+
+	if (rc)
+		log_error("backup.unwritten", "reason=\"%s\"", e.msg);
+	atomic_store(&b->shared->is_writing_backup, false);
+	unref(b);
+	svc_task_complete(t, rc);
+}
+
+static void on_written(struct svc_task *t, enum svc_wake why)
+{
+	(void)why; /* Only the completion ends this wait. */
+	if (t->completion.code != 0) {
+		svc_snapshot_fail(t, t->completion.code);
+		return;
+	}
+	t->resume = on_opened;
+	read_for(t, t->data);
+}
+
+/* A second copy of the database at the same time would occupy the rest of the work pool. */
+static void write_in_turn(struct svc_task *t, enum svc_wake why)
+{
+	const struct node_status *status = svc_node_status(t->svc, NULL);
+	struct svc_backup *b = t->data;
+
+	(void)why;
+	if (status->stopped[0]) {
+		svc_snapshot_fail(t, ERR_STOPPED);
+		return;
+	}
+	if (status->snapshots.running || atomic_exchange(&b->shared->is_writing_backup, true)) {
+		svc_task_wait_applied(t, UINT64_MAX, TURN_POLL_MS);
+		return;
+	}
+	b->cluster_id = status->cluster_id;
+	b->task = t;
+	b->job.run = run_write_job;
+	atomic_fetch_add(&b->refs, 1);
+	t->resume = on_written;
+	svc_task_wait_proposal(t);
+	pool_submit(b->shared->pool, &b->job);
+}
+
+void svc_backup_get(struct svc_task *t)
+{
+	struct svc_answer a = { 0 };
+
+	if (!svc_task_authorize(t, &a)) {
+		svc_audit(t, &a);
+		svc_task_answer(t, &a);
+		return;
+	}
 	struct svc_backup *b = mem_zalloc(sizeof(*b));
 
 	atomic_init(&b->refs, 1);
-	b->data_dir = t->svc->shared->data_dir;
-	b->index = index;
-	b->fd = -1;
+	b->shared = t->svc->shared;
 	b->hash = hash_new();
 	t->data = b;
 	t->cleanup = free_unsent;
-	t->resume = on_opened;
-	read_for(t, b);
+	t->resume = write_in_turn;
+	write_in_turn(t, SVC_WAKE_REACHED);
 }
 
 /* ---- a file ---- */

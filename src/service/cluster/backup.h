@@ -1,5 +1,5 @@
-/* service/cluster/backup.h - a backup: a finished snapshot file of this node (node/snapshot/files.h), on its way to a
- * client.
+/* service/cluster/backup.h - a backup: this node's state in the format of a snapshot (node/snapshot/backup.h), on its
+ * way to a client.
  *
  *   | the snapshot file, byte by byte | "sha256:<64 hex digits>\n" of all before it |
  *
@@ -24,8 +24,9 @@
 
 struct svc_backup;
 
-void svc_backup_begin(struct svc_task *t, raft_index index); /* respond with the snapshot at `index` */
-uint64_t svc_backup_bytes(const struct svc_backup *b);       /* all that the client gets */
+/* Ends a request for a snapshot, a compaction or a backup with the error that `code` stands for. */
+void svc_snapshot_fail(struct svc_task *t, int code);
+uint64_t svc_backup_bytes(const struct svc_backup *b); /* all that the client gets */
 /* The piece read last; one is there when the backup is answered. Empty: that was all. */
 struct str svc_backup_piece(const struct svc_backup *b);
 /* Reads the next one. `done` once, later: false = it could not be read. Nobody frees `b` before that. */

@@ -499,9 +499,9 @@ void svc_cluster_change(struct svc_task *t)
 	}
 }
 
-/* ---- a snapshot of the node that was asked; a backup is one on its way ---- */
+/* ---- a snapshot of the node that was asked ---- */
 
-static void fail_snapshot(struct svc_task *t, int code)
+void svc_snapshot_fail(struct svc_task *t, int code)
 {
 	if (code == ERR_FULL)
 		fail_503(
@@ -524,11 +524,7 @@ static void on_snapshot(struct svc_task *t, enum svc_wake why)
 
 	(void)why;
 	if (t->completion.code != 0) {
-		fail_snapshot(t, t->completion.code);
-		return;
-	}
-	if (t->rq.op == SVC_BACKUP) {
-		svc_backup_begin(t, t->completion.index);
+		svc_snapshot_fail(t, t->completion.code);
 		return;
 	}
 	json_begin_object(&w);

@@ -44,6 +44,7 @@ for _, asked in ipairs {
 	{ "GET", "/v1/users", ann = 403, watcher = 403, boss = 200 },
 	{ "GET", "/v1/users/@ann", ann = 403, watcher = 403, boss = 200 },
 	{ "GET", "/v1/log", ann = 403, watcher = 403 },
+	{ "GET", "/v1/replay", ann = 403, watcher = 403 },
 	{ "POST", "/v1/users", '{"username":"@boss","password":"x"}', ann = 403, watcher = 403, boss = 409 },
 	{ "POST", "/v1/users", '{"username":"@n","password":"x","grants":[{"action":"admin"}]}',
 		ann = 403, watcher = 403, boss = 403 },

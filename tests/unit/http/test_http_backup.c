@@ -38,6 +38,8 @@ static void put_snapshot(void)
 	assert_int_equal(snapfile_publish(world.dir, temp, &info, &e), 0);
 	snapfile_path(world.dir, INDEX, 2, snapshot);
 	snapshot_bytes = info.file_len;
+	world.backup.path = snapshot;
+	world.backup.index = INDEX;
 }
 
 static int setup(void **state)
@@ -68,19 +70,18 @@ static int teardown(void **state)
 	return rig_teardown(state);
 }
 
-/* The node has taken the snapshot that the request asks for. */
+/* The node has written the file that the request asks for. */
 static void ask_backup(struct client *c, const char *request)
 {
 	const uint64_t end = clock_mono_ms() + PUMP_MS;
 
 	client_open(c);
 	client_sends(c, request);
-	while (!world.snapshot_asked) {
+	while (!world.backup.is_asked) {
 		assert_true(clock_mono_ms() < end);
 		pump_once();
 	}
-	world.snapshot_asked = false;
-	complete(&world.snapshot, 0, INDEX, snapshot_bytes);
+	world.backup.is_asked = false;
 }
 
 #define ASK GET("/v1/cluster/backup")
@@ -180,7 +181,7 @@ static void test_backup_of_a_file_that_ends_early(void **state)
 	client_close(&c);
 }
 
-/* Pruned before it was opened, and nothing newer is there. */
+/* The node cannot write the file. */
 static void test_backup_without_its_file(void **state)
 {
 	(void)state;

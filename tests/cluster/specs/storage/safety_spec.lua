@@ -143,6 +143,7 @@ describe("a disk that fills", function()
 			assert.truthy(refused.json.error:find("%d bytes free"), refused.body)
 			assert.is_nil(refused.body:find("MDB", 1, true))
 			assert.equal(1, metric(node, "veena_disk_low"))
+			assert.equal("storage_full", node:get("/v1/replay", 503).json.code)
 			node:get("/v1/topics/t-1", 200)
 			node:get("/healthz", 200)
 			-- Deletes pass, and what they free is used again: nobody else gave anything back.

@@ -1,0 +1,85 @@
+/* Describe a past period for GET /v1/replay: the state at its start, the outside events, and what the controllers did.
+ *
+ * The log does not say which entries were refused, and a rollback or a label change names only a difference. So the
+ * entries are applied again to a scratch state, and each event is the difference between two consecutive states.
+ * Thread: work pool, one at a time.
+ */
+#ifndef SERVICE_REPLAY_INCIDENT_H
+#define SERVICE_REPLAY_INCIDENT_H
+
+#include "codec/json.h"
+#include "fsm/fsm.h"
+#include "fsm/members/members.h"
+#include "fsm/settings.h"
+#include "model/entry.h"
+#include "node/node.h"
+
+struct incident_options {
+	struct node *node;
+	const int64_t *flags; /* the values of the settings that are not stored */
+	uint64_t since_ms, until_ms;
+	raft_index last_index; /* committed */
+};
+
+struct incident *incident_new(const struct incident_options *o);
+void incident_free(struct incident *in); /* accepts NULL */
+/* Does a bounded part of the work. Errors are those of node/snapshot/past.h, and ERR_INVALID if the response would be
+ * too large. */
+MUST_CHECK int incident_step(struct incident *in, struct err *e);
+bool incident_is_complete(const struct incident *in);
+/* The start of the period, which is later than `since_ms` if the log does not reach back to that. */
+uint64_t incident_start_ms(const struct incident *in);
+/* Moves the response to `out`. Returns false if the log has nothing before `until_ms`. */
+bool incident_take_response(struct incident *in, struct buf *out);
+
+/* ---- Between the files of this folder ---- */
+
+struct incident_state {
+	struct store_txn *txn;
+	const struct fsm_members *members;
+};
+
+/* One applied entry, with the states around it. */
+struct incident_change {
+	struct incident_state before, after;
+	const struct entry *entry;
+	struct entry_view commands; /* none in an entry of Raft itself */
+	uint64_t time_ms;
+	bool is_decision; /* A controller proposed it. */
+	struct arena *arena;
+};
+
+struct incident_events {
+	struct json_writer w; /* inside an array */
+	size_t count;
+	const int64_t *flags;
+	raft_index first_index;
+	struct buf times; /* uint64_t Unix ms of each entry from `first_index` on */
+};
+
+/* events.c: these write the events of one entry. */
+void incident_begin_event(struct incident_events *out, const char *name, uint64_t time_ms);
+MUST_CHECK int incident_write_events(struct incident_events *out, const struct incident_change *c, struct fsm *fsm);
+/* Writes the pauses of the policies in this state, as events. */
+void incident_write_pauses(struct incident_events *out, const struct incident_change *c, uint64_t steady_ms);
+void incident_write_topic(struct json_writer *w, struct store_txn *txn, struct str name, struct arena *arena);
+/* member_events.c */
+void incident_write_member_events(struct incident_events *out, const struct incident_change *c);
+
+/* outcome.c: what really happened. */
+struct incident_outcome {
+	struct json_writer dead_marks; /* inside an array */
+	uint64_t leader_changes, copies, shard_moves;
+	uint64_t offline, below_min;       /* partitions, since `counted_ms` */
+	uint64_t offline_ms, below_min_ms; /* summed over the partitions */
+	uint64_t counted_ms;
+};
+void incident_count_decisions(struct incident_outcome *o, const struct incident_change *c);
+/* Adds the time up to `time_ms`, from which on `state` holds. */
+MUST_CHECK int incident_count_health(struct incident_outcome *o, const struct incident_state *state, uint64_t time_ms);
+
+/* Decodes a command into the arena. Returns NULL if that fails. */
+const void *incident_read_command(const struct entry_command *command, struct arena *arena);
+bool incident_has_changed(const struct incident_change *c, unsigned domain);
+
+#endif /* SERVICE_REPLAY_INCIDENT_H */

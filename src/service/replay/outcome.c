@@ -1,0 +1,90 @@
+/* Count what really happened in a period. lua/spec/replay_outcome.lua counts the same for a replay. */
+#include "service/replay/incident.h"
+
+#include "fsm/changes/changes.h"
+#include "fsm/partitions/redundancy.h"
+#include "fsm/workers/workers.h"
+#include "model/commands.h"
+
+/* A broker that has stopped cleanly keeps its replicas until the liveness policy gives it up. */
+static bool is_marked_dead(const struct fsm_member *m)
+{
+	return !m->alive && !m->awaits_verdict;
+}
+
+static void count_dead_marks(struct incident_outcome *o, const struct incident_change *c)
+{
+	FSM_EACH_MEMBER (old, c->before.members) {
+		const struct fsm_member *m = fsm_members_find_any(c->after.members, old->id);
+		const bool has_expired = !m && old->kind == FSM_KIND_WORKER && c->is_decision;
+		if (!has_expired && (!m || is_marked_dead(old) || !is_marked_dead(m)))
+			continue;
+		json_begin_object(&o->dead_marks);
+		json_field_str(&o->dead_marks, "member", old->id);
+		json_field_u64(&o->dead_marks, "time_ms", c->time_ms);
+		json_end_object(&o->dead_marks);
+	}
+}
+
+static void count_move(struct incident_outcome *o, const struct incident_change *c, struct str topic, struct str target)
+{
+	if (target.len == 0)
+		return;
+	if (fsm_topic_is_stateless(c->after.txn, topic))
+		o->shard_moves++;
+	else
+		o->copies++;
+}
+
+/* The first placement of a shard is no move. */
+static void count_takeover(struct incident_outcome *o, const struct incident_change *c,
+                           const struct cmd_partition_place *place)
+{
+	struct fsm_replicas set;
+	if (fsm_topic_is_stateless(c->before.txn, place->topic) &&
+	    fsm_get_replicas(c->before.txn, place->topic, (uint32_t)place->partition, &set) == 0 && set.epoch > 0)
+		o->shard_moves++;
+}
+
+static void count_command(struct incident_outcome *o, const struct incident_change *c, unsigned type, const void *args)
+{
+	if (type == CMD_LEADER_CHANGE) {
+		o->leader_changes += ((const struct cmd_leader_change *)args)->leader.len > 0;
+	} else if (type == CMD_LEADER_ELECT || type == CMD_EARLY_HANDOVER) {
+		o->leader_changes += ((const struct cmd_leader_elect *)args)->leader.len > 0;
+	} else if (type == CMD_REPLICAS_CHANGE) {
+		const struct cmd_replicas_change *p = args;
+		count_move(o, c, p->topic, p->add);
+	} else if (type == CMD_MOVE_SET_IF) {
+		const struct cmd_move_set_if *p = args;
+		count_move(o, c, p->topic, p->target);
+	} else if (type == CMD_MOVE_TARGET) {
+		const struct cmd_move_target *p = args;
+		count_move(o, c, p->topic, p->target);
+	} else if (type == CMD_PARTITION_PLACE) {
+		count_takeover(o, c, args);
+	}
+}
+
+void incident_count_decisions(struct incident_outcome *o, const struct incident_change *c)
+{
+	struct entry_command command;
+	if (incident_has_changed(c, FSM_DOMAIN_MEMBERS))
+		count_dead_marks(o, c);
+	for (const uint8_t *at = NULL; c->commands.count > 0 && entry_next(&c->commands, &at, &command);) {
+		const void *args = incident_read_command(&command, c->arena);
+		if (args)
+			count_command(o, c, command.type, args);
+	}
+}
+
+int incident_count_health(struct incident_outcome *o, const struct incident_state *state, uint64_t time_ms)
+{
+	o->offline_ms += o->offline * (time_ms - o->counted_ms);
+	o->below_min_ms += o->below_min * (time_ms - o->counted_ms);
+	o->counted_ms = time_ms;
+	const int rc = fsm_health_count(state->txn, state->members, FSM_HEALTH_OFFLINE, &o->offline);
+	if (rc || !fsm_health_is_indexed(state->txn, FSM_HEALTH_BELOW_MIN))
+		return rc;
+	return fsm_health_count(state->txn, state->members, FSM_HEALTH_BELOW_MIN, &o->below_min);
+}

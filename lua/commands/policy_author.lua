@@ -9,6 +9,7 @@ local json = require "veena.json"
 local literal = require "veena.literal"
 local output = require "veena.output"
 local results = require "veena.commands.policy_results"
+local period = require "veena.replay.period"
 local spec = require "veena.spec"
 local term = require "veena.term"
 local terminal = require "veena.terminal"
@@ -280,6 +281,12 @@ local function keep(dir, name, source)
 end
 
 local function fixture(c, call)
+  local options = call.options or {}
+  if options.since or options["until"] then
+    return require("veena.commands.replay").fixture(c, call)
+  elseif not call.args[1] then
+    client.fail(EXIT.USAGE, "policy fixture: name a decision from `veena decisions`, or a period with --since")
+  end
   local dir = call.args[2] or "."
   local answer = c:send("GET", "/v1/decisions/" .. http.escape(call.args[1]))
   if answer.status ~= 200 then
@@ -332,8 +339,9 @@ return function(verb)
 
   verb{
     name = "policy fixture",
-    args = { "ID", "[DIR]" },
-    about = "Write a spec that reproduces a decision",
+    args = { "[ID]", "[DIR]" },
+    options = { period.SINCE, period.UNTIL },
+    about = "Write a spec that reproduces a decision, or replays an incident",
     example = "veena policy fixture 7-12 my-policies",
     run = fixture,
   }

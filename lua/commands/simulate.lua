@@ -8,6 +8,7 @@ local kafka = require "veena.commands.simulate_kafka"
 local layout_files = require "veena.layout_files"
 local live_state = require "veena.live_state"
 local output = require "veena.output"
+local period = require "veena.replay.period"
 local progress = require "veena.progress"
 local replace = require "veena.replace"
 local simulate_report = require "veena.commands.simulate_report"
@@ -183,6 +184,10 @@ local function read_value(name, text, default)
   return type(default) ~= "string" and term.quantity(name, text) or text
 end
 
+local function read_setting(name, text)
+  return text == "" and spec.fleet_defaults[name] or read_value(name, text, spec.fleet_defaults[name])
+end
+
 ---As in a push, a candidate keeps the active overrides that it declares. Returns the settings that it changes too.
 local function load_policy(cluster, kind, active, candidate, texts)
   active = active or spec.kinds[kind].name ~= "admission" and { source = spec.inspect(spec.shipped(kind)).source,
@@ -305,7 +310,7 @@ local function prepare(fleet, candidates, texts, max_moves, is_timed)
     settings.max_transfers = KAFKA_TRANSFERS
   end
   for name, text in pairs(texts.settings or {}) do
-    settings[name] = text == "" and spec.fleet_defaults[name] or read_value(name, text, spec.fleet_defaults[name])
+    settings[name] = read_setting(name, text)
   end
   progress.begin("loading", "partitions")
   progress.show(#fleet.state.assignments, 0)
@@ -342,6 +347,40 @@ local function prepare_change(c, change, is_sample)
     fleet.state.settings[name] = value
   end
   return prepare(fleet, change.candidates or {}, change.params or {})
+end
+
+---@class veena.CandidateRequest
+---@field candidates table<string, veena.PolicyText> by kind
+---@field single_files table<string, veena.PolicyText> those of them that keep the active modules
+---@field overrides table<string, table<string, string>> the values of --set, by kind or "settings"
+---@field brokers? veena.BrokerOptions
+
+---Loads what a push of the request would change today. Without a policy or --set, that is every active policy.
+---@param fleet veena.Fleet
+---@param request veena.CandidateRequest
+---@return { policies: table<string, userdata>, settings: table<string, any> }
+local function load_candidate(fleet, request)
+  local is_empty = not (next(request.candidates) or next(request.overrides))
+  local cluster = try(spec.cluster, { settings = fleet.state.settings, ignore_unknown = true })
+  local loaded = { policies = {}, settings = {} }
+  for kind, text in pairs(request.single_files) do
+    folder.inherit_modules(text, fleet.policies[kind])
+  end
+  for _, kind in ipairs(KINDS) do
+    if is_empty or request.candidates[kind] or request.overrides[kind] then
+      local policy, settings = try(load_policy, cluster, kind, fleet.policies[kind], request.candidates[kind],
+        request.overrides[kind])
+      loaded.policies[kind] = policy
+      for name, value in pairs(settings) do
+        loaded.settings[name] = value
+      end
+    end
+  end
+  for name, text in pairs(request.overrides.settings or {}) do
+    loaded.settings[name] = read_setting(name, text)
+  end
+  try(cluster.with, cluster, { settings = loaded.settings }) -- It validates them.
+  return loaded
 end
 
 ---@type fun(policies: table, cluster: table, scenario: table, groups: table[]): table, userdata, userdata?
@@ -381,6 +420,10 @@ local function simulate(c, call)
   local candidates, single_files = read_candidates(call.args)
   local texts, tags = read_overrides(o.set), read_pairs(o.tag, "tag")
   local brokers = read_brokers(o)
+  if o.since or o["until"] then
+    return require("veena.commands.replay").simulate(c, call,
+      { candidates = candidates, single_files = single_files, overrides = texts, brokers = brokers })
+  end
   local labels = read_labels(o.label, "label")
   local topic_labels = read_labels(o["topic-label"], "topic-label")
   local fleet
@@ -425,13 +468,14 @@ local function simulate(c, call)
 end
 
 return {
-  -- For the review of a change of policies.
+  -- For the review of a change of policies, and for a replay.
   KINDS = KINDS,
   try = try,
   try_with_progress = try_with_progress,
   download = download,
   prepare = prepare_change,
   run_policies = run,
+  load_candidate = load_candidate,
 
   name = "simulate",
   rows = "moves",
@@ -461,9 +505,11 @@ return {
     { name = "max-moves", kind = "integer", help = "Moves per pass" },
     { name = "passes", kind = "integer", help = "Stop after this many passes; default 2000, or 100000 if realistic" },
     { name = "all", kind = "flag", help = "Show every member, move and offline partition" },
+    period.SINCE,
+    period.UNTIL,
     table.unpack(kafka.OPTIONS),
   },
-  about = "Preview a policy, new members, a drain or a failure",
+  about = "Preview a policy, new members, a drain or a failure, or replay an incident",
   example = "veena simulate --fail rack=r2",
   run = simulate,
 }

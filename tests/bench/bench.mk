@@ -52,6 +52,14 @@ bench-rule: all $(BENCH_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/flee
 bench-repairs: $(B)/release/lib/veena/spec.so ## Benchmark the repairs after two brokers die, in simulated time (ROUNDS=3 PARTITIONS=3000)
 	@$(call LUA_PATHS,release) $(LUA) tests/bench/repairs.lua
 
+.PHONY: bench-replay
+bench-replay: $(B)/release/lib/veena/spec.so ## Benchmark the replay of a night with three incidents (HOURS=12 PARTITIONS=10000)
+	@$(call LUA_PATHS,release) $(LUA) tests/bench/replay.lua
+
+.PHONY: bench-reach
+bench-reach: all $(B)/release/lib/proc.so ## Count what heartbeats add to the log, which limits a replay (SECONDS_EACH=60)
+	@$(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/reach.lua
+
 .PHONY: bench-preview
 bench-preview: all $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark `veena simulate` against the last release (PART='kafka growth' PARTITIONS=100000 ROUNDS=3 BRIEF=1)
 	$(call install_debs,time)

@@ -1,0 +1,52 @@
+-- Decide whether a replay under the policies of the time agrees with what really happened.
+
+local maps = require "veena.spec.maps"
+
+local agreement = {}
+
+-- The timing of a real cluster changes these counts a little from run to run.
+local TOLERANCE_FRACTION = 0.25
+local TOLERANCE_COUNT = 3
+local COUNTS = { "leader_changes", "copies", "shard_moves" }
+
+---@param figures veena.ReplayFigures
+---@return table<string, integer> marks by member
+function agreement.count_dead_marks(figures)
+  local counts = {}
+  for _, mark in ipairs(figures.dead_marks) do
+    counts[mark.member] = (counts[mark.member] or 0) + 1
+  end
+  return counts
+end
+
+---@class veena.Disagreement
+---@field figure string a field of veena.ReplayFigures
+---@field member? string whose dead marks differ
+---@field real integer
+---@field replayed integer
+
+---@param real veena.ReplayFigures
+---@param replayed veena.ReplayFigures
+---@return veena.Disagreement[]
+function agreement.list_differences(real, replayed)
+  local differences = {}
+  local real_marks = agreement.count_dead_marks(real)
+  local replayed_marks = agreement.count_dead_marks(replayed)
+  for member in pairs(replayed_marks) do
+    real_marks[member] = real_marks[member] or 0
+  end
+  for _, member in ipairs(maps.sorted_keys(real_marks)) do
+    local count = replayed_marks[member] or 0
+    if count ~= real_marks[member] then
+      table.insert(differences, { figure = "dead_marks", member = member, real = real_marks[member], replayed = count })
+    end
+  end
+  for _, figure in ipairs(COUNTS) do
+    if math.abs(real[figure] - replayed[figure]) > math.max(TOLERANCE_COUNT, TOLERANCE_FRACTION * real[figure]) then
+      table.insert(differences, { figure = figure, real = real[figure], replayed = replayed[figure] })
+    end
+  end
+  return differences
+end
+
+return agreement

@@ -1,0 +1,189 @@
+-- Turn a server's account of a period into the incident that veena.replay takes, and say what that leaves out.
+
+local Groups = require "veena.replay.groups"
+local Load = require "veena.replay.load"
+local format_bytes = require "veena.format_bytes"
+local maps = require "veena.spec.maps"
+local replay_events = require "veena.spec.replay_events"
+local spec = require "veena.spec"
+
+---@class veena.Translation
+---@field start_ms integer Unix time
+---@field end_ms integer
+---@field incident veena.Incident
+---@field real veena.ReplayFigures
+---@field not_replayed { at_s: number, text: string }[]
+---@field assumptions string[]
+
+local IS_REPLAYED = {}
+for _, kind in ipairs(replay_events.KINDS) do
+  IS_REPLAYED[kind] = true
+end
+local OF_POLICIES = { push = true, pause = true, resume = true }
+
+---A member can have fallen silent before the period began.
+---@param history table
+---@param time_ms integer
+---@return number
+local function to_offset_s(history, time_ms)
+  return math.max(time_ms - history.start_ms, 0) / 1000
+end
+
+---A pause with a length ends without a log entry, unless another pause or a resume comes first.
+---@param events table[] in the order of the log, changed in place
+---@param duration_s number
+local function add_ends_of_pauses(events, duration_s)
+  local next_change_s = {}
+  for i = #events, 1, -1 do
+    local event = events[i]
+    if event.event == "pause" and event.for_s then
+      local end_s = event.at_s + event.for_s
+      if end_s < (next_change_s[event.kind] or duration_s) then
+        table.insert(events, { at_s = end_s, event = "resume", kind = event.kind })
+      end
+      event.for_s = nil
+    end
+    if event.event == "pause" or event.event == "resume" then
+      next_change_s[event.kind] = event.at_s
+    end
+  end
+end
+
+---The log has a silence when it was noticed, but it began with the last heartbeat.
+---@param events table[]
+local function sort_by_time(events)
+  local position = {}
+  for i, event in ipairs(events) do
+    position[event] = i
+  end
+  table.sort(events, function(a, b)
+    if a.at_s ~= b.at_s then
+      return a.at_s < b.at_s
+    end
+    return position[a] < position[b]
+  end)
+end
+
+---@param event table
+---@return string
+local function describe(event)
+  if event.text then
+    return event.text
+  elseif OF_POLICIES[event.event] then
+    return ("%s of the %s policy"):format(event.event, event.kind)
+  end
+  return ("%s of %s, which serves no topic"):format(event.event, event.member)
+end
+
+---@param history table
+---@param groups veena.ReplayGroups
+---@param load veena.TodaysLoad
+---@return veena.IncidentEvent[] events, table[] not_replayed
+local function translate_events(history, groups, load)
+  local events = {}
+  local not_replayed = {}
+  for _, event in ipairs(history.events) do
+    event.at_s = to_offset_s(history, event.time_ms)
+    event.time_ms = nil
+    if event.event == "join" then
+      event.stats = load:of_member({ id = event.member, kind = event.kind }, 0)
+    elseif event.event == "put_topic" and not event.record.stateless then
+      event.stats = {}
+      for partition, stats in pairs(load:of_topic(event.topic) or {}) do
+        if partition < event.record.partitions then
+          event.stats[partition] = stats
+        end
+      end
+    end
+    local has_meaning = event.event ~= "other" and (IS_REPLAYED[event.kind] or not OF_POLICIES[event.event])
+    local routed = has_meaning and groups:route(event)
+    if routed then
+      table.move(routed, 1, #routed, #events + 1, events)
+    else
+      table.insert(not_replayed, { at_s = event.at_s, text = describe(event) })
+    end
+  end
+  add_ends_of_pauses(events, to_offset_s(history, history.end_ms))
+  sort_by_time(events)
+  return events, not_replayed
+end
+
+---@param history table
+---@return veena.ReplayFigures
+local function read_outcome(history)
+  local outcome = history.outcome
+  local dead_marks = {}
+  for i, mark in ipairs(outcome.dead_marks) do
+    dead_marks[i] = { member = mark.member, at_s = to_offset_s(history, mark.time_ms) }
+  end
+  return { dead_marks = dead_marks, leader_changes = outcome.leader_changes, copies = outcome.copies,
+    shard_moves = outcome.shard_moves, offline_s = outcome.offline_ms / 1000,
+    below_min_in_sync_s = outcome.below_min_in_sync_ms / 1000 }
+end
+
+---@param incident veena.Incident
+---@return string[] kinds of the policies that came from --policy-dir at some time
+local function list_file_policies(incident)
+  local kinds = {}
+  for kind, text in pairs(incident.policies) do
+    kinds[kind] = text.origin == "file" or nil
+  end
+  for _, event in ipairs(incident.events) do
+    if event.policy and event.policy.origin == "file" then
+      kinds[event.kind] = true
+    end
+  end
+  return maps.sorted_keys(kinds)
+end
+
+---@param incident veena.Incident
+---@param load veena.TodaysLoad
+---@return string[]
+local function list_assumptions(incident, load)
+  local sizes = "The log has no load reports, and no partition reports a size today, so every copy takes a second."
+  if load.has_sizes then
+    local copy_rate = spec.brokers(spec.cluster{}, incident.brokers).options.copy_rate
+    sizes = ("The log has no load reports. Sizes and load are today's, and a broker receives copies at %s/s.")
+      :format(format_bytes(copy_rate))
+  end
+  local assumptions = {
+    sizes,
+    "The log has no slowness. No broker was slow or had a faulty replica, and one that returned caught up at once.",
+    "A silence that ended before the cluster noticed it is not replayed, unless the broker had crashed.",
+  }
+  for _, member in ipairs(incident.cluster.members) do
+    if member.beside then
+      table.insert(assumptions, "A broker that runs beside a server fails together with that server.")
+      break
+    end
+  end
+  local files = list_file_policies(incident)
+  if files[1] then
+    table.insert(assumptions, ("The files in --policy-dir were as they are today: %s.")
+      :format(table.concat(files, ", ")))
+  end
+  return assumptions
+end
+
+---@param history table the response of GET /v1/replay; it is used up
+---@param today { state: table, worker_groups: table[] } the present descriptions
+---@param brokers? veena.BrokerOptions
+---@return veena.Translation
+return function(history, today, brokers)
+  local load = Load.new(today.state, today.worker_groups)
+  local groups = Groups.new(history)
+  local events, not_replayed = translate_events(history, groups, load)
+  local policies = {}
+  for _, kind in ipairs(replay_events.KINDS) do
+    policies[kind] = history.policies[kind]
+  end
+  for _, fleet in ipairs{ { cluster = history.view }, table.unpack(groups.list) } do
+    load:add_to(fleet.cluster)
+    fleet.cluster.format = history.format -- A test cluster does not migrate.
+    fleet.cluster.ignore_unknown = true -- The server may be newer than this command.
+  end
+  local incident = { duration_s = to_offset_s(history, history.end_ms), cluster = history.view,
+    worker_groups = groups.list, policies = policies, brokers = brokers, events = events }
+  return { start_ms = history.start_ms, end_ms = history.end_ms, incident = incident, real = read_outcome(history),
+    not_replayed = not_replayed, assumptions = list_assumptions(incident, load) }
+end

@@ -17,6 +17,10 @@ local FALSE_EXCHANGES = {
 	["failing hooks, seed 28001"] = "failing hooks, seed 28001, pass 10 rebalance",
 	["released goal, urgent true, seed 29009"] = "released goal, urgent true, seed 29009, pass 6 rebalance",
 }
+-- Here 0.6.0 aborts a move to free a slot for a repair. Today's policy chooses such moves by another rule.
+local ABORTS_FOR_REPAIRS = { "contrib/policies/slow_brokers, seed 13007, pass 8 rebalance",
+	"contrib/policies/together, seed 17003, pass 2 rebalance", "minimal, seed 31008, pass 3 rebalance",
+	"troubled seed 79, pass 1 rebalance", "troubled seed 92, pass 4 rebalance" }
 -- In these groups of workers, 0.6.0 plans a change that the core's pacing would break up.
 local BROKEN_BY_PACING = { 2, 3, 4, 7, 11, 12, 15, 22, 25, 27, 28, 30, 32, 43, 45, 51, 52, 55, 58, 60, 61, 63, 66,
 	68, 70, 73, 76, 78, 81, 82, 87, 89, 92, 95, 96 }
@@ -47,6 +51,9 @@ end
 local function find_partings(old, new)
 	local is_parting = {}
 	for _, name in pairs(FALSE_EXCHANGES) do
+		is_parting[name] = true
+	end
+	for _, name in ipairs(ABORTS_FOR_REPAIRS) do
 		is_parting[name] = true
 	end
 	for _, name in ipairs(NOISY_RATES) do

@@ -167,6 +167,10 @@ void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_mem
 	if (wait) {
 		slow.members = 1;
 		buf_puts(&slow.text, svc_describe_wait(wait, &s->arena));
+		/* The waits for a slow link may go only one way by now, so that only the measure names the link. */
+		if (!wait->is_link && fsm_withholds(&wait->cause->observed, WITHHOLD_IN_SYNC))
+			buf_printf(&slow.text, "; it is set aside: " STR_FMT,
+			           STR_ARG(wait->cause->observed.liveness.measures[MEASURE_SET_ASIDE].reason));
 	}
 	/* Health lists this alarm for each server that raises it, and only the leader knows of waits. */
 	if (slow.members == 0 && svc_node_status(s, NULL)->role == RAFT_LEADER)

@@ -114,6 +114,15 @@ static void test_slow_link_loses_one_end(void **state)
 	assert_true(MEMBER_HAS(3, "\"floor\":2") && !MEMBER_HAS(1, "set_aside"));
 	hear("123", 10);
 	assert_true(HEALTH_HAS("b3 is set aside") && HEALTH_HAS("the link between b1 and b3"));
+
+	/* A partition needs b3 again, and waits for it in one direction only. */
+	hear("123", 6);
+	for (int i = 0; i < 4; i++) {
+		svc_note_wait(world.svc[0], (struct fsm_wait){ S("other"), S("b1"), S("b3"), .lag_ms = 3000 });
+		hear("123", 2);
+	}
+	assert_true(HEALTH_HAS("wait 3.0 s for b3") && HEALTH_HAS("the link between b1 and b3"));
+	assert_true(MEMBER_HAS(3, "\"floor\":2"));
 }
 
 static void test_mixed_cluster_sets_no_broker_aside(void **state)

@@ -75,6 +75,15 @@ describe("a broker that has left a partition with one in-sync replica", function
     assert.equal(2, t.cluster:evidence().b2.set_aside.trials)
   end)
 
+  it("does not start its measure again by rejoining after a crash", function()
+    local t = start()
+    local ends_at = t.cluster:member("b2").withheld.measures[1]["until"]
+    t:crash("b2"):recover("b2"):advance(11)
+    assert.is_true(is_in_sync(t))
+    assert.equal(ends_at, t.cluster:member("b2").withheld.measures[1]["until"])
+    assert.equal(1, t.cluster:evidence().b2.set_aside.count)
+  end)
+
   it("is tried after a delay that doubles", function()
     for trials, delay_s in pairs{ [0] = 8, 13, 23, 43 } do
       assert.same({}, decide(kept_out({ lag_s = 3, lag_age_s = delay_s - 1 }, trials)))

@@ -69,7 +69,10 @@ bool measures_take(const struct cluster_view *v, struct fsm_observed *o, enum me
 	if (lifts && !is_running(v, o, kind))
 		return false;
 	const bool changes_floor = kind == MEASURE_SET_ASIDE && !lifts && set_floor(v, o, request);
-	if (!lifts && is_repeated(v, o, kind, until_ms)) {
+	/* A slow broker is often repaired by a reboot. That failure must not restart the measure when it rejoins. */
+	const bool only_raises_floor = changes_floor && !o->liveness.floor_is_one && is_running(v, o, kind) &&
+	                               until_ms - since_ms == m->until_ms - m->since_ms;
+	if (!lifts && (only_raises_floor || is_repeated(v, o, kind, until_ms))) {
 		if (changes_floor)
 			set_origin(v, m, request);
 		return changes_floor;

@@ -156,6 +156,23 @@ describe("a link that is slow both ways", function()
     assert.is_nil(intent.floor)
   end)
 
+  it("keeps its floor and its name when the end that has returned waits for the other", function()
+    local function verdict_after(reason)
+      local ended = measure{ reason = reason, active = false, for_s = 60 }
+      local c = cluster_with({ b1 = { slow = waits("b2") }, b2 = { set_aside = ended } }, { true, true })
+      local intent = veena.try(SHIPPED, c, { member = "b1" }).intents[1]
+      return { intent.reason, intent.floor or 2 }
+    end
+    assert.same({ "writes to t/0 waited 3.0 s for the link between b2 and b1", 2 }, verdict_after(LINK_REASON))
+    assert.same({ "writes to t/0 waited 3.0 s for it", 1 }, verdict_after(LINK_REASON .. "0"))
+  end)
+
+  it("does not keep the floor up for an end that has since been set aside for its own slowness", function()
+    local on_trial = { set_aside = measure{ trials = 1 }, slow = waits("b2") }
+    local ended = { set_aside = measure{ reason = LINK_REASON, active = false, for_s = 60, age_s = 600 } }
+    assert.same({ "b1 1" }, decide(cluster_with({ b1 = on_trial, b2 = ended }, { true })))
+  end)
+
   it("does not keep the floor up if that end's own writes turn slow", function()
     local evidence = { set_aside = measure{ reason = LINK_REASON }, slow = waits() }
     assert.same({ "b2 1" }, decide(cluster_with({ b2 = evidence }, { true })))

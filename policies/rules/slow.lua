@@ -41,17 +41,38 @@ local function next_length_s(last, params)
   return math.min(math.max(2 * last_s, params.set_aside_s), BACKOFF_MAX * params.set_aside_s)
 end
 
+---@type fun(other_id: string, own_id: string): string
+local function name_link(other_id, own_id)
+  return ("the link between %s and %s"):format(other_id, own_id)
+end
+
+---@type fun(measure: table, link: string): boolean
+local function is_for_link(measure, link)
+  return measure.reason ~= nil and measure.reason:sub(-#link) == link
+end
+
+---Returns whether the other end was set aside for the link to this broker, and this one has not been set aside since.
+---@type fun(cluster: table, member: table, own: table, peer_id: string): boolean
+local function was_peer_set_aside(cluster, member, own, peer_id)
+  local peer = cluster:evidence()[peer_id]
+  if not (peer and is_for_link(peer.set_aside, name_link(member.id, peer_id))) then
+    return false
+  end
+  return own.count == 0 or own.age_s > peer.set_aside.age_s
+end
+
 ---Returns the words for the slow link that the waits are due to, or nil if the broker itself is slow.
----@type fun(member: table, evidence: table): string?
-local function name_slow_link(member, evidence)
+---@type fun(cluster: table, member: table, evidence: table): string?
+local function name_slow_link(cluster, member, evidence)
   local slow = evidence.slow or evidence.slow_link
   if not (slow and slow.peer) then
     return nil
   end
-  local name = ("the link between %s and %s"):format(slow.peer, member.id)
-  -- A broker that was set aside for this link has handed over its leaderships, so the waits now go only one way.
-  local is_known = (evidence.set_aside.reason or ""):find(name, 1, true) ~= nil
-  if is_known or not evidence.slow then
+  local name = name_link(slow.peer, member.id)
+  local last = evidence.set_aside
+  -- Once an end has been set aside, the waits may go only one way. First it hands over its leaderships, and only the
+  -- other end waits. Then it returns and leads again, but may lag too much to rejoin the other's in-sync sets.
+  if not evidence.slow or is_for_link(last, name) or was_peer_set_aside(cluster, member, last, slow.peer) then
     return name
   end
 end
@@ -67,7 +88,7 @@ local function decide_on_waits(cluster, member, evidence, params)
     return nil
   end
 
-  local link = name_slow_link(member, evidence)
+  local link = name_slow_link(cluster, member, evidence)
   local futile = why_futile(cluster, evidence)
   if futile and not last.active then
     return { reason = ("%s is slow, but %s"):format(link or "it", futile) }

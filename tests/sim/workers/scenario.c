@@ -217,9 +217,9 @@ static int apply(struct fsm *f, const struct entry *entries, size_t count, struc
 }
 
 static const struct sim_known_fault faults[] = {
-	{ "target-starts-early", 1 },    { "release-ignores-token", 26 }, { "delete-forgets-leases", 2 },
-	{ "restore-forgets-leases", 8 }, { "shard-tokens-restart", 1 },   { "worker-lease-ignored", 11 },
-	{ "handover-skips-target", 1 },  { "target-misses-wakeup", 4 },
+	{ "target-starts-early", 1 },    { "release-ignores-token", 84 }, { "delete-forgets-leases", 3 },
+	{ "restore-forgets-leases", 4 }, { "shard-tokens-restart", 1 },   { "worker-lease-ignored", 5 },
+	{ "handover-skips-target", 1 },  { "target-misses-wakeup", 5 },
 };
 
 const struct sim_scenario workers_scenario = {

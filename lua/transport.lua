@@ -17,7 +17,7 @@ local transport = {}
 ---@return table request
 function transport.probe(target, cacert, limit_ms)
   return { method = "GET", url = target.url .. "/healthz", cacert = cacert, resolve = target.resolve,
-    pool = target.links.requests,
+    pool = target.links.requests, no_proxy = target.no_proxy,
     timeout_ms = math.min(PROBE_TIMEOUT_MS, limit_ms or PROBE_TIMEOUT_MS) }
 end
 

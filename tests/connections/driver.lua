@@ -43,6 +43,9 @@ loop.run(function()
 		elseif command == "watch" then
 			loop.spawn(watch)
 			respond { node = "started" }
+		elseif command == "call" then -- A member's own code can use the command's client too.
+			local body, failure = client.try(client.current.call, client.current, describe("write"))
+			respond(body, failure and failure.message)
 		else
 			local method, path, body = describe(command)
 			api.session = command == "beat" and "1" or nil

@@ -7,7 +7,7 @@ DIR holds the certificates that connections_spec.lua makes.
 
 A driver reads one command per line, and prints the name of the server that responded, or "error" and a message:
 `read`, `write`, `register`, `beat` (a heartbeat), `retry` (a read through the client's own retries, if it has any), and
-`watch`, which keeps a watch open from then on.
+`watch`, which keeps a watch open from then on. Lua's member also has `call`, a write through the command's client.
 """
 import contextlib
 import multiprocessing
@@ -339,6 +339,8 @@ def reaches_a_learned_server_as_it_does_the_configured_one(lab):
     assert lab.learn(a, a, b)
     a.mode = "not_ready"
     lab.reaches("b", "beat")
+    if lab.client == "lua":
+        lab.reaches("b", "call", attempts=1)
     assert not proxy.requests
 
 

@@ -41,6 +41,45 @@ describe("veena.replay", function()
     assert.equal(6 * GB, candidate.bytes)
   end)
 
+  describe("with a pause that only the broker's peers notice", function()
+    local EARLY = { "protocol_3", "early_handover", table.unpack(FEATURES) }
+
+    local function pause(duration_s)
+      return incident({ B1_DIES, { at_s = 6, event = "unresponsive", member = "b1" },
+        { at_s = 9, event = "recover", member = "b1" } }, duration_s)
+    end
+
+    local function with_early_handover(paused)
+      for i = 1, 4 do
+        table.insert(paused.events, 1,
+          { at_s = 1, event = "declare", member = "b" .. i, kind = "broker", placeable = true, features = EARLY })
+      end
+      return paused
+    end
+
+    it("hands over early only among brokers with that feature", function()
+      assert.equal(0, veena.replay({}, pause(8)).leader_changes)
+      assert.is_true(veena.replay({}, with_early_handover(pause(8))).leader_changes >= 2)
+    end)
+
+    it("returns the leaderships afterwards", function()
+      local away = veena.replay({}, with_early_handover(pause(8))).leader_changes
+      assert.is_true(veena.replay({}, with_early_handover(pause(30))).leader_changes >= away + 2)
+    end)
+  end)
+
+  it("returns the leaderships of a flapping broker as soon as its delay has ended", function()
+    local events = {}
+    for start_s = 0, 40, 20 do
+      table.insert(events, { at_s = start_s + 1, event = "silence", member = "b1" })
+      table.insert(events, { at_s = start_s + 15, event = "recover", member = "b1" })
+    end
+    local function count_until(end_s) return veena.replay({}, incident(events, end_s)).leader_changes end
+    -- The third return, at 55 s, is delayed by 20 s.
+    assert.is_true(count_until(74) < count_until(120))
+    assert.equal(count_until(120), count_until(78))
+  end)
+
   it("sums the time in which partitions rejected writes", function()
     local outcome = veena.replay({}, incident{ B1_DIES, { at_s = 5, event = "silence", member = "b2" },
       { at_s = 115, event = "recover", member = "b2" } })

@@ -108,6 +108,32 @@ local function translate_events(history, groups, load)
   return events, not_replayed
 end
 
+---The test kit keeps a described fault for ever, but these end by themselves.
+local IS_TRANSIENT = { unresponsive = true, starting = true, no_lease = true, server_down = true }
+
+---@param record table a member, an assignment or a replica
+local function clear_transient_fault(record)
+  record.early = nil
+  if IS_TRANSIENT[record.fault] then
+    record.fault = nil
+    record.fault_reason = nil
+  end
+end
+
+---A member that is unresponsive at the start has an event for that instead.
+---@param view table changed in place
+local function clear_transient_faults(view)
+  for _, member in ipairs(view.members) do
+    clear_transient_fault(member)
+  end
+  for _, assignment in ipairs(view.assignments) do
+    clear_transient_fault(assignment)
+    for _, replica in ipairs(assignment.replicas or {}) do
+      clear_transient_fault(replica)
+    end
+  end
+end
+
 ---@param history table
 ---@return veena.ReplayFigures
 local function read_outcome(history)
@@ -172,6 +198,7 @@ end
 return function(history, today, brokers)
   local load = Load.new(today.state, today.worker_groups)
   local groups = Groups.new(history)
+  clear_transient_faults(history.view)
   local events, not_replayed = translate_events(history, groups, load)
   local policies = {}
   for _, kind in ipairs(replay_events.KINDS) do

@@ -421,12 +421,13 @@ local function pace_realistic(run, limits, turn, idle)
   return math.max(PASS_S, math.min(run.brokers.options.report_s, run.brokers:next_copy_s() or math.huge))
 end
 
----@return number seconds until a measure against a member ends; math.huge if none is active
+---The end of a measure is an event too: the member catches up in the following seconds, and then gets leaderships.
+---@return number seconds until a measure against a member ends; at most 0 just after that, and math.huge without one
 local function until_measure_ends_s(run)
   local least = math.huge
   for _, verdict in ipairs(run.report.verdicts) do
     local left_s = verdict.at_s + (verdict.for_s or 0) - run.now_s
-    if left_s > 0 then
+    if verdict.for_s and left_s > -EVENT_S then
       least = math.min(least, left_s)
     end
   end

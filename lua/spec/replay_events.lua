@@ -12,6 +12,7 @@ local veena = require "veena.spec"
 ---@field kind? string of a member or a policy
 ---@field placeable? boolean
 ---@field tags? table<string, string>
+---@field features? string[] of a broker
 ---@field labels? table<string, string> all that the member has from then on
 ---@field stats? table the load of a member that joins, or by partition that of a topic
 ---@field for_s? number
@@ -89,6 +90,13 @@ function handlers.recover(fleet, event)
   fleet.timeline.run:apply_events{ alive = { event.member } }
 end
 
+---The peers of a silent broker have accused it, so its partitions can be handed over before its lease ends.
+---@param fleet veena.ReplayedFleet
+---@param event veena.IncidentEvent
+function handlers.unresponsive(fleet, event)
+  controller.mark_unresponsive(fleet.timeline.cluster, event.member)
+end
+
 ---A worker that has announced its stop leaves by itself, once it has handed over its shards.
 ---@param fleet veena.ReplayedFleet
 ---@param event veena.IncidentEvent
@@ -107,8 +115,17 @@ end
 
 ---@param fleet veena.ReplayedFleet
 ---@param event veena.IncidentEvent
+local function declare_features(fleet, event)
+  if event.features then
+    controller.declare_features(fleet.timeline.cluster, event.member, event.features)
+  end
+end
+
+---@param fleet veena.ReplayedFleet
+---@param event veena.IncidentEvent
 ---@return string? refusal
 function handlers.declare(fleet, event)
+  declare_features(fleet, event)
   return submit(fleet, "member extra",
     { id = event.member, kind = event.kind, placeable = event.placeable, tags = event.tags })
 end
@@ -124,6 +141,7 @@ function handlers.join(fleet, event)
   end
   fleet.timeline:with{ members = { { id = event.member, kind = event.kind, placeable = event.placeable,
     tags = event.tags, stats = event.stats } } }
+  declare_features(fleet, event)
 end
 
 ---@param fleet veena.ReplayedFleet

@@ -146,7 +146,7 @@ return {
 		events:replay_event[] outcome:replay_outcome]],
 	replay_event = [[time_ms:uint event member? kind? placeable?:bool tags?:string{} labels?:string{} topics?:string[]
 		for_s?:int topic? record?:any{} partition?:uint from? to? name? value?:string|number version?:uint policy?:any{}
-		text?]],
+		features?:string[] text?]],
 	replay_outcome = [[dead_marks:dead_mark[] copies:uint leader_changes:uint shard_moves:uint offline_ms:uint
 		below_min_in_sync_ms:uint]],
 	dead_mark = "member time_ms:uint",

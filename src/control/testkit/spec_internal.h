@@ -329,6 +329,8 @@ LUA_JUMPS void spec_register_described(lua_State *L, struct spec_cluster *c, con
 LUA_JUMPS void spec_complete_registrations(lua_State *L, struct spec_cluster *c);
 /* Returns true for a broker that was described as silent beside its server, until a step says that it `recovers`. */
 LUA_JUMPS bool spec_stays_silent(lua_State *L, struct spec_cluster *c, struct str id, bool recovers);
+/* Has no effect on a member without a session, or on one that is down. */
+LUA_JUMPS void spec_set_features(lua_State *L, struct spec_cluster *c, struct str id, uint32_t features);
 LUA_JUMPS int spec_register_members(lua_State *L); /* gives sessions to the plain members of the cluster at 1 */
 /* Adds the verdict `dead` on a member of `from`. */
 void spec_add_dead(struct spec_cluster *c, const struct cluster_view *from, struct str id);

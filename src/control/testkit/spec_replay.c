@@ -9,6 +9,16 @@
 
 enum { AT_CLUSTER = 1, AT_NAME, AT_FIELDS };
 
+static LUA_JUMPS struct str check_member(lua_State *L, const struct spec_cluster *c)
+{
+	const struct str id = str_of(luaL_checkstring(L, AT_NAME));
+	if (c->is_borrowed)
+		luaL_error(L, "cannot modify a node's live state");
+	if (!fsm_members_find(c->view.members, id))
+		luaL_error(L, "no member '%s'", id.p);
+	return id;
+}
+
 static const struct command_info *find_command(const char *name)
 {
 	for (unsigned type = 1; type <= COMMAND_MAX; type++) {
@@ -38,6 +48,35 @@ int spec_submit(lua_State *L)
 		return 0;
 	lua_pushstring(L, fsm_refusal_word(refusal));
 	return 1;
+}
+
+int spec_mark_unresponsive(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, AT_CLUSTER);
+	const struct str id = check_member(L, c);
+	spec_drop_entries(c);
+	spec_add_command(L, c, CMD_BROKER_PROMPT, &(struct cmd_name){ id });
+	spec_apply_added(L, c);
+	const struct fsm_observed *o = &fsm_members_find(c->view.members, id)->observed;
+	const struct cmd_broker_marks marks = { .id = id,
+		                                .version = o->version,
+		                                .marks = o->marks | MARK_UNRESPONSIVE,
+		                                .failures = o->failures,
+		                                .overdue = o->overdue };
+	spec_add_command(L, c, CMD_BROKER_MARKS, &marks);
+	spec_apply_added(L, c);
+	return 0;
+}
+
+int spec_declare_features(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, AT_CLUSTER);
+	const struct str id = check_member(L, c);
+	lua_settop(L, AT_FIELDS);
+	spec_drop_entries(c);
+	const struct str_list names = spec_check_ids(L, c);
+	spec_set_features(L, c, id, broker_features_parse(&names));
+	return 0;
 }
 
 int spec_count_unavailable(lua_State *L)

@@ -6,6 +6,11 @@
 
 /* controller.submit(cluster, name, fields): applies a log command in place. Returns nil, or why it was refused. */
 LUA_JUMPS int spec_submit(lua_State *L);
+/* controller.mark_unresponsive(cluster, id): a peer has accused the broker, and it has ignored the prompt. As on a
+ * server, that has no effect on a broker without the feature early_handover. */
+LUA_JUMPS int spec_mark_unresponsive(lua_State *L);
+/* controller.declare_features(cluster, id, names): a running broker registers again with these features. */
+LUA_JUMPS int spec_declare_features(lua_State *L);
 /* controller.count_unavailable(cluster): the partitions that are offline, and those below min_in_sync. */
 LUA_JUMPS int spec_count_unavailable(lua_State *L);
 

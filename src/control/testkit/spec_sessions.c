@@ -213,6 +213,18 @@ int spec_register_members(lua_State *L)
 	return 0;
 }
 
+void spec_set_features(lua_State *L, struct spec_cluster *c, struct str id, uint32_t features)
+{
+	if (!spec_has_session(&c->view, id) || !fsm_member_is_serving(fsm_members_find(c->view.members, id)))
+		return;
+	struct declaration d = read_declaration(L, c, id);
+	if (d.broker.features == features)
+		return;
+	d.broker.features = features;
+	add_registration(L, c, &d, SAME_PROCESS);
+	spec_apply_added(L, c);
+}
+
 /* ---- Stops and starts ---- */
 
 /* A server without a broker has nothing to hand over, and only falls silent. */

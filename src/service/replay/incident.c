@@ -126,6 +126,7 @@ static int begin_period(struct incident *in, const struct incident_state *state,
 	json_begin_array(&in->outcome.dead_marks);
 	const struct incident_change start = { .after = *state, .time_ms = in->start_ms, .arena = &in->arena };
 	incident_write_pauses(&in->events, &start, view.steady_ms);
+	incident_write_starting_members(&in->events, &start);
 	return rc ? rc : incident_count_health(&in->outcome, state, in->start_ms);
 }
 
@@ -214,10 +215,10 @@ static bool is_routine(const struct entry *entry, const struct fsm_members *memb
 	if (!node_entry_is_heartbeat(entry))
 		return false;
 	FSM_EACH_MEMBER (m, members) {
-		const bool is_serving = fsm_member_is_serving(m);
-		if ((is_serving && names_member) || !memmem(entry->data, entry->len, m->id.p, m->id.len))
+		const bool responds = incident_member_responds(m);
+		if ((responds && names_member) || !memmem(entry->data, entry->len, m->id.p, m->id.len))
 			continue;
-		if (!is_serving)
+		if (!responds)
 			return false;
 		names_member = true;
 	}

@@ -64,6 +64,10 @@ MUST_CHECK int incident_write_events(struct incident_events *out, const struct i
 void incident_write_pauses(struct incident_events *out, const struct incident_change *c, uint64_t steady_ms);
 void incident_write_topic(struct json_writer *w, struct store_txn *txn, struct str name, struct arena *arena);
 /* member_events.c */
+/* False from the moment that a silence is noticed, by the controller or by the member's peers. */
+bool incident_member_responds(const struct fsm_member *m);
+/* Writes what the view of the starting state cannot express. */
+void incident_write_starting_members(struct incident_events *out, const struct incident_change *c);
 void incident_write_member_events(struct incident_events *out, const struct incident_change *c);
 
 /* outcome.c: what really happened. */

@@ -68,8 +68,15 @@ static void write_declaration(struct incident_events *out, const char *name, con
 	if (m->kind == FSM_KIND_WORKER) {
 		json_key(&out->w, "topics");
 		write_worker_topics(&out->w, m);
+	} else if (m->features) {
+		broker_features_write(&out->w, m->features);
 	}
 	json_end_object(&out->w);
+}
+
+bool incident_member_responds(const struct fsm_member *m)
+{
+	return fsm_member_is_serving(m) && !(m->observed.marks & MARK_UNRESPONSIVE);
 }
 
 static bool has_stopped(const struct fsm_member *m)
@@ -80,16 +87,18 @@ static bool has_stopped(const struct fsm_member *m)
 static void write_process_events(struct incident_events *out, const struct incident_change *c,
                                  const struct fsm_member *old, const struct fsm_member *m)
 {
-	const bool was_running = fsm_member_is_serving(old);
+	const bool was_running = incident_member_responds(old);
 	if (m->observed.liveness.crashed_ms != old->observed.liveness.crashed_ms) {
 		if (was_running) /* It has restarted before its silence was noticed. */
 			write_silence(out, c, m->id);
 		write_event(out, "crash", m->id, c->time_ms);
 	} else if (has_stopped(m) && !has_stopped(old)) {
 		write_event(out, "stop", m->id, c->time_ms);
-	} else if (was_running && !fsm_member_is_serving(m)) {
+	} else if (was_running && !incident_member_responds(m)) {
 		write_silence(out, c, m->id);
-	} else if (!was_running && fsm_member_is_serving(m)) {
+		if (fsm_member_is_serving(m)) /* Its peers have noticed the silence before the controller has. */
+			write_event(out, "unresponsive", m->id, c->time_ms);
+	} else if (!was_running && incident_member_responds(m)) {
 		write_event(out, "recover", m->id, c->time_ms);
 	}
 }
@@ -107,7 +116,7 @@ static void write_faults(struct incident_events *out, const struct incident_chan
 {
 	const enum fsm_fault_cause cause = fsm_member_fault(m).cause;
 	const struct measure *aside = &m->observed.liveness.measures[MEASURE_SET_ASIDE];
-	if (cause && fsm_member_is_serving(m) && cause != fsm_member_fault(old).cause)
+	if (cause && incident_member_responds(m) && cause != fsm_member_fault(old).cause)
 		write_unreplayed(
 		    out, c,
 		    arena_printf(c->arena, STR_FMT " has the fault %s", STR_ARG(m->id), fsm_fault_names[cause]));
@@ -152,6 +161,22 @@ static void write_departure(struct incident_events *out, const struct incident_c
 	}
 }
 
+/* A view shows a member as not placeable while it is unresponsive or in maintenance, or while the broker beside a
+ * server is down. The test kit would take that for the member's own wish, which never ends. */
+void incident_write_starting_members(struct incident_events *out, const struct incident_change *c)
+{
+	FSM_EACH_MEMBER (m, c->after.members) {
+		if (m->kind == FSM_KIND_WORKER)
+			continue;
+		if (m->offers && !m->placeable && !m->cordoned && !m->last_resort && !m->observed.reason.len)
+			write_declaration(out, "declare", m, c->time_ms);
+		if (fsm_member_is_serving(m) && !incident_member_responds(m)) {
+			write_event(out, "silence", m->id, c->time_ms);
+			write_event(out, "unresponsive", m->id, c->time_ms);
+		}
+	}
+}
+
 void incident_write_member_events(struct incident_events *out, const struct incident_change *c)
 {
 	FSM_EACH_MEMBER (m, c->after.members) {
@@ -164,7 +189,9 @@ void incident_write_member_events(struct incident_events *out, const struct inci
 		}
 		write_process_events(out, c, old, m);
 		write_faults(out, c, old, m);
-		if (m->kind != FSM_KIND_WORKER && (m->offers != old->offers || !str_eq(m->tags, old->tags)))
+		const bool has_new_features = m->features && m->features != old->features;
+		if (m->kind != FSM_KIND_WORKER &&
+		    (m->offers != old->offers || !str_eq(m->tags, old->tags) || has_new_features))
 			write_declaration(out, "declare", m, c->time_ms);
 		write_operator_events(out, c, old, m);
 	}

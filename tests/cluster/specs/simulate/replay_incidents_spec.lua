@@ -66,20 +66,20 @@ local function assert_replayed(report, dead)
 	assert.is_true(report.agrees)
 end
 
--- Six data nodes in three racks, with 48 partitions. b1 and b4 are in the rack r1.
-local function case(name, test)
-	Fleet.case(name, { settings = SETTINGS, datanodes = 6 }, function(fleet, c)
+-- Six data nodes in three racks. b1 and b4 are in the rack r1.
+local function case(name, partitions, test, settings)
+	Fleet.case(name, { settings = settings or SETTINGS, datanodes = 6 }, function(fleet, c)
 		-- A busy machine makes brokers slow, which is another incident, and one that a replay cannot show.
 		fleet.node:patch("/v1/policies/liveness", { params = { set_aside_slow = false } }, 200)
 		for i = 1, 6 do fleet.sh:ok(("veena members label b%d rack=r%d"):format(i, (i - 1) % 3 + 1)) end
-		fleet.node:post("/v1/topics", { name = "t", partitions = 48, replicas = 3, min_in_sync = 2 }, 201)
+		fleet.node:post("/v1/topics", { name = "t", partitions = partitions, replicas = 3, min_in_sync = 2 }, 201)
 		come_to_rest(fleet)
 		test(fleet, c)
 	end)
 end
 
 describe("a replay of", function()
-	case("a rack's reboot, which is then repeated with more patience", function(fleet, c)
+	case("a rack's reboot, which is then repeated with more patience", 48, function(fleet, c)
 		local function reboot()
 			local since = mark_time(fleet)
 			datanodes.kill(c, "b1")
@@ -97,19 +97,38 @@ describe("a replay of", function()
 		assert_close(replay(fleet, reboot()).real, report.candidate)
 	end)
 
-	case("a flapping broker", function(fleet, c)
+	case("a flapping broker", 24, function(fleet, c)
 		local since = mark_time(fleet)
 		for _ = 1, 3 do
 			datanodes.hold(c, "b2", function() pass_time(fleet, 6000) end)
 			pass_time(fleet, 5000)
 		end
 		come_to_rest(fleet)
+		pass_time(fleet, REST_MS) -- The end of the broker's delay may have been the last change.
 		local report = replay(fleet, since)
 		assert_replayed(report, {})
 		assert.is_true(report.real.leader_changes >= 4)
 	end)
 
-	case("a reclaimed spot instance, which is then repeated with a rebuild", function(fleet, c)
+	case("a pause that is shorter than the default failover_after_s", 36, function(fleet, c)
+		local since = mark_time(fleet)
+		local during
+		datanodes.hold(c, "b2", function()
+			fleet:wait("b2 leads nothing", function()
+				return not fleet.node:get("/v1/assignments?owner=b2", 200).json.assignments[1]
+			end)
+			during = mark_time(fleet)
+		end)
+		pass_time(fleet, 15000) -- b2 is delayed.
+		come_to_rest(fleet)
+		for _, start in ipairs { since, during } do
+			local report = replay(fleet, start)
+			assert_replayed(report, {})
+			assert.is_true(report.real.leader_changes >= 6)
+		end
+	end, { failover_after_s = 10 })
+
+	case("a reclaimed spot instance, which is then repeated with a rebuild", 48, function(fleet, c)
 		local function reclaim(is_rebuilt)
 			local since = mark_time(fleet)
 			datanodes.kill(c, "b3")
@@ -130,7 +149,7 @@ describe("a replay of", function()
 		assert_close(repeated.real, report.candidate)
 	end)
 
-	case("a failure during a drain", function(fleet, c)
+	case("a failure during a drain", 24, function(fleet, c)
 		fleet.node:patch("/v1/settings", { max_moves = 2 }, 200)
 		local since = mark_time(fleet)
 		fleet.node:post("/v1/cluster/members/b1/decommission", "{}")
@@ -145,7 +164,7 @@ describe("a replay of", function()
 		pass_time(fleet, 15000) -- A replayed copy takes a whole second.
 		local report = replay(fleet, since)
 		assert_replayed(report, { "b5" })
-		assert.is_true(report.real.copies >= 24)
+		assert.is_true(report.real.copies >= 12)
 	end)
 
 	local jobs = Fleet.jobs(24)

@@ -111,6 +111,20 @@ describe("a replay", function()
 		assert.same({}, report.replayed.skipped)
 	end)
 
+	Fleet.case("that starts during a maintenance knows that the broker offers to take partitions", {
+		servers = 1, timeouts = false, brokers = 3,
+	}, function(fleet)
+		fleet.sh:ok("veena --yes members maintenance start b1")
+		local since_s = os.time() + 1
+		fleet:wait("the period has begun", function() return os.time() > since_s end)
+		fleet.sh:ok("veena --yes members maintenance stop b1")
+		local report = read_report(fleet, "--since " .. os.date("!%Y-%m-%dT%H:%M:%SZ", since_s))
+		assert.same({}, report.replayed.skipped)
+		local history = fleet.node:get("/v1/replay?since_ms=" .. since_s * 1000, 200).json
+		assert.matches("^\ndeclare b1\nend_maintenance b1\n", list_events(history))
+		assert.is_true(history.events[1].placeable)
+	end)
+
 	Fleet.case("is prepared for one request at a time beside the heartbeats, and leaves no file after a crash", {
 		servers = { nodes = 1, alone = true, faults = true }, timeouts = false, brokers = 1,
 	}, function(fleet)

@@ -197,6 +197,8 @@ step("reboot-rack", {}, function()
 	run("veena members get b1 | grep 'liveness rule site_grace'")
 	run("restart-site a start && veena health --wait --timeout 90s")
 	assert(list_replicas() == before, "replicas were rebuilt within the grace period")
+	run("veena simulate --since 10m --json >replay.json && grep -q replayed replay.json")
+	run("veena policy fixture --since 10m incident && grep -q 'event = \"stop\", member = \"b1\"' incident/*_spec.lua")
 	run("veena --yes policy rollback liveness && veena --yes policy set rebalance replace_dead_after_s=")
 end)
 

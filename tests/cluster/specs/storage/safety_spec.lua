@@ -123,7 +123,8 @@ describe("a disk that fills", function()
 			local node = c.nodes[1]
 			node:start():wait_ready()
 			local labels = {}
-			for i = 1, 8 do labels["k" .. i] = ("v"):rep(60) end
+			-- A deletion leaves a record, of which the reserve needs two more copies. A topic must be clearly larger.
+			for i = 1, 30 do labels["k" .. i] = ("v"):rep(60) end
 			for i = 1, 400 do
 				node:post("/v1/topics", { name = "t-" .. i, partitions = 3, labels = labels }, 201)
 			end

@@ -6498,6 +6498,7 @@ components:
       properties:
         name: { type: string }
         event: { type: string }
+        features: { type: array, items: { type: string } }
         for_s: { type: integer, format: int64 }
         from: { type: string }
         kind: { type: string }

@@ -41,6 +41,14 @@ describe("veena.replay", function()
     assert.equal(6 * GB, candidate.bytes)
   end)
 
+  it("fails over sooner under a candidate with a shorter failover_after_s", function()
+    local short = incident({ B1_DIES }, 10)
+    local candidate = veena.replay({}, short, { settings = { failover_after_s = 3 } })
+    assert.equal(2, candidate.leader_changes)
+    assert.equal(0, candidate.offline_s)
+    assert.equal(0, veena.replay({}, short).leader_changes)
+  end)
+
   describe("with a pause that only the broker's peers notice", function()
     local EARLY = { "protocol_3", "early_handover", table.unpack(FEATURES) }
 

@@ -19,15 +19,29 @@ local veena = require "veena.spec"
 ---@field settings? table<string, any> these hold for the whole period
 ---@field progress? fun(at_s: number) is called as the brokers' time passes
 
+---@param base table
+---@param changes table
+---@return table
+local function merge(base, changes)
+  local merged = {}
+  for _, source in ipairs{ base, changes } do
+    for name, value in pairs(source) do
+      merged[name] = value
+    end
+  end
+  return merged
+end
+
+---The members get their leases while the cluster is built. If the settings came later, a failover would still wait for
+---the lease of the past, however short the candidate's timeouts are.
 ---@param description table
 ---@param settings table<string, any>
 ---@return table cluster
 local function build_cluster(description, settings)
-  local cluster = veena.cluster(description)
-  if next(settings) then
-    cluster:with({ settings = settings }, true)
+  if not next(settings) then
+    return veena.cluster(description)
   end
-  return cluster
+  return veena.cluster(merge(description, { settings = merge(description.settings or {}, settings) }))
 end
 
 ---The load of a replay never changes, so periodic reports would only repeat it, at most of the replay's cost. They are

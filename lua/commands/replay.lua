@@ -83,6 +83,16 @@ local function describe_overridden(held, incident)
   end
 end
 
+---The two times start when a failure is noticed, so a longer timeout would look free, and a shorter one useless.
+---@param settings table<string, any> of the candidate
+---@return string? assumption
+local function describe_uncounted_silence(settings)
+  if settings.failover_after_s or settings.dead_after_s then
+    return "Do not choose timeouts by the rows offline and rejecting writes. They start when a failure is noticed,"
+      .. " but writes to a silent leader already fail before that, and for longer with a longer timeout."
+  end
+end
+
 ---@param c table
 ---@param call table
 ---@param request veena.CandidateRequest
@@ -101,6 +111,10 @@ function replay.simulate(c, call, request)
     table.insert(translation.assumptions, "No policy was given, so the candidate is today's active policies.")
   end
   translation.assumptions[#translation.assumptions + 1] = describe_overridden(held, incident)
+  local uncounted_silence = describe_uncounted_silence(held.settings)
+  if uncounted_silence then
+    table.insert(translation.assumptions, 1, uncounted_silence)
+  end
   local replayed, fault = run_past_policies(incident)
   local candidate = simulate.try(run, "replaying the candidate", held.policies, incident, held.settings)
   local disagreements = {}

@@ -65,6 +65,9 @@ describe("a replay", function()
 		local text = sh:ok("veena simulate --since 12h --all", "reaches back only to 2")
 		assert.matches("FIGURE +REAL +REPLAYED +CANDIDATE", text)
 		assert.matches("Not replayed:.*create user carol", text)
+		assert.not_matches("Do not choose timeouts", table.concat(report.assumptions))
+		assert.matches("Assumed:\n  Do not choose timeouts by the rows",
+			sh:ok("veena simulate --since 12h --set failover_after_s=20 --set dead_after_s=60"))
 
 		local name = sh:ok("veena policy fixture --since 12h fixture 2>/dev/null"):match("%S+")
 		local spec = harness.read(c.dir .. "/" .. name)

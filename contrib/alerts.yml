@@ -159,7 +159,7 @@ groups:
         expr: increase(veena_metastore_snapshot_failures_total[1h]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} could not take a snapshot: its Raft log is growing"
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} could not write a snapshot or a backup; without snapshots, its Raft log grows"
           runbook: "docs/operations/troubleshooting.md#snapshot_failed"
       - alert: VeenaPaused
         expr: max by (cluster, job, namespace, kind) (veena_control_paused) > 0

@@ -62,6 +62,8 @@ struct node_snapshot_side {
 	struct node_snapshots shown;
 	size_t sends;                  /* chunks being read */
 	_Atomic uint32_t open_backups; /* any thread; see snapshot/backup.h */
+	/* Any thread. The status adds these to `shown`, whose own counters a compaction relies on. */
+	_Atomic uint64_t backups_written, backup_failures;
 };
 
 /* A chunk on its way to a peer: consensus makes it, the pool reads it, consensus sends and frees it. */

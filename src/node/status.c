@@ -56,6 +56,8 @@ static void fill(struct node *n, struct node_status *s)
 	node_membership_fill(n, s);
 	s->registered = n->registration.accepted;
 	s->snapshots = n->snap.shown;
+	s->snapshots.taken += atomic_load(&n->snap.backups_written);
+	s->snapshots.failures += atomic_load(&n->snap.backup_failures);
 	s->room = n->room.shown;
 	s->unverified = !node_is_verified(n) || atomic_load(&n->scrub.taken);
 	s->disputed = n->integrity.disputed;

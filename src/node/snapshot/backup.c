@@ -4,8 +4,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/mem.h"
 #include "node/node_internal.h"
 
@@ -23,17 +25,40 @@ static int write_file(struct node *n, struct snapfile_info *info, int *fd, struc
 	return rc;
 }
 
+/* Monitoring watches backups through the counters and the log events of snapshots, so both kinds share them. A failure
+ * does not raise the alarm snapshot_failed, which means that the log cannot be shortened. */
+static void report_written(struct node *n, const struct snapfile_info *info, uint64_t duration_ms)
+{
+	atomic_fetch_add(&n->snap.backups_written, 1);
+	log_info("snapshot.taken", "index=%" PRIu64 " term=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64 " backup=true",
+	         info->index, info->term, info->file_len, duration_ms);
+}
+
+static void report_failure(struct node *n, const struct err *e)
+{
+	atomic_fetch_add(&n->snap.backup_failures, 1);
+	log_error("metastore: could not copy the database for a raft snapshot",
+	          "applied=%" PRIu64 " next_look_s=%" PRIu32 " reason=\"%s\" backup=true", fsm_applied_index(n->fsm),
+	          n->o.snapshot_interval_s, e->msg);
+}
+
 int node_backup_open(struct node *n, uint64_t cluster_id, struct node_backup *out, struct err *e)
 {
 	struct snapfile_info *info = mem_zalloc(sizeof(*info));
+	const uint64_t begun_ms = clock_mono_ms();
 	int fd = -1;
 	info->cluster_id = cluster_id;
 	atomic_fetch_add(&n->snap.open_backups, 1);
 	const int rc = write_file(n, info, &fd, e);
-	if (rc == 0)
+	if (rc == 0) {
 		*out = (struct node_backup){ .node = n, .fd = fd, .index = info->index, .bytes = info->file_len };
-	else
+		report_written(n, info, clock_mono_ms() - begun_ms);
+	} else {
 		atomic_fetch_sub(&n->snap.open_backups, 1);
+		if (rc != ERR_NOTFOUND) /* A node that has applied nothing yet has no fault. */
+			report_failure(n, e);
+	}
+	wake_signal(&n->wake); /* The consensus thread publishes the counters. */
 	mem_free(info);
 	return rc;
 }

@@ -195,8 +195,6 @@ static void run_write_job(struct job *j)
 	struct err e = { 0 };
 	const int rc = node_backup_open(b->shared->node, b->cluster_id, &b->file, &e);
 
-	if (rc)
-		log_error("backup.unwritten", "reason=\"%s\"", e.msg);
 	atomic_store(&b->shared->is_writing_backup, false);
 	unref(b);
 	svc_task_complete(t, rc);

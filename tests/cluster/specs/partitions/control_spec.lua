@@ -75,6 +75,22 @@ describe("control", function()
 		harness.eventually(5000, "no alarm", function() return #node:status().alarms == 0 end)
 	end)
 
+	harness.case("counts and logs backups as snapshots", { nodes = 1, alone = true, faults = true }, function(c)
+		local node = c.nodes[1]
+		local function wait_counted(series)
+			harness.eventually(30000, series, function() return metric(node, series) >= 1 end)
+		end
+		node:post("/v1/topics", { name = "t" }, 201)
+		node:faults { strike = { at = "pwrite fsm.snapshot-#", how = "i" } }
+		node:get("/v1/cluster/backup", 503)
+		node:wait_said("could not copy the database for a raft snapshot")
+		wait_counted("veena_metastore_snapshot_failures_total")
+		node:faults {}
+		node:get("/v1/cluster/backup", 200)
+		node:wait_said("snapshot.taken")
+		wait_counted("veena_metastore_snapshots_total")
+	end)
+
 	-- F43: whatever is written over a policy, the one behind it acts on, the next good text is in force, and a node starts
 	-- beside a broken file.
 	harness.case("F43: takes edits in place, good and bad", { nodes = 1, alone = true, start = false }, function(c)

@@ -3,22 +3,15 @@
 #include "model/faults.h"
 #include "model/rules.h"
 
+/* A worker stops its shards three quarters of a lease after it sent its last successful heartbeat. A pause of the
+ * servers can begin just before the next one, so it must end within that time less one interval. A ninth of the lease
+ * leaves half a lease for the pause, and over a second for the retry. */
 struct member_timing worker_timing_of(struct member_timing t)
 {
 	t.lease_ms = t.lease_ms < WORKER_LEASE_MAX_MS ? t.lease_ms : WORKER_LEASE_MAX_MS;
+	t.heartbeat_ms = t.heartbeat_ms < t.lease_ms / 9 ? t.heartbeat_ms : t.lease_ms / 9;
 	t.late_ms = t.lease_ms / 2;
 	return t;
-}
-
-/* A worker stops its shards three quarters of a lease after it sent its last successful heartbeat. A pause of the
- * servers can begin just before the next one, so it must end within that time less one interval. A ninth of the lease
- * leaves half a lease for the pause, and over a second for the retry. A large fleet gives up some of that to save CPU
- * time and writes. */
-uint64_t worker_heartbeat_ms(const struct member_timing *t, uint64_t members)
-{
-	const uint64_t interval_ms = t->lease_ms / (members > WORKER_LARGE_FLEET ? 6 : 9);
-
-	return t->heartbeat_ms < interval_ms ? t->heartbeat_ms : interval_ms;
 }
 
 static const struct field stateless_fields[] = {

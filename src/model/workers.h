@@ -17,11 +17,6 @@
 /* The timing of brokers, limited by WORKER_LEASE_MAX_MS. */
 struct member_timing worker_timing_of(struct member_timing t);
 
-#define WORKER_LARGE_FLEET 300 /* In a cluster with more members, workers send fewer heartbeats. */
-
-/* The interval of a worker's heartbeats, under the timing from worker_timing_of. */
-uint64_t worker_heartbeat_ms(const struct member_timing *t, uint64_t members);
-
 /* Make a new topic stateless. It is part of the entry that creates the topic. */
 struct cmd_topic_stateless {
 	struct str topic, expect_id;

@@ -298,7 +298,7 @@ struct election {
 	uint64_t due_ms; /* campaign then, unless a leader is heard */
 	bool lost;       /* the link to the leader is gone, seen at lost_ms */
 	uint64_t lost_ms;
-	bool early; /* and its address refuses: campaign at early_ms */
+	bool early; /* and its address refuses, or this node led until a pause: campaign at early_ms */
 	uint64_t early_ms;
 	uint64_t retry_ms;         /* the mean wait after a failed round; 0 = no pre-vote since the last leader */
 	uint64_t voter_latency_ms; /* of the slowest disk among those that granted the pre-vote */

@@ -6,7 +6,7 @@ local steps = require "bench.steps"
 local proc = harness.proc
 
 local SIZES = os.getenv("SIZES") or "10 1000"
-local PAUSES = os.getenv("PAUSES") or "4 4.5"
+local PAUSES = os.getenv("PAUSES")
 local ROUNDS = tonumber(os.getenv("ROUNDS")) or 1
 local QUIET_S = tonumber(os.getenv("QUIET_S")) or 60 -- The database is written back every 30 s.
 local LEASE_MS = 9000
@@ -46,7 +46,9 @@ local function measure(c, count, record)
 	proc.sleep_ms(QUIET_S * 1000)
 	record("% of a core, for all three servers", (steps.cpu_s(c.nodes) - cpu_s) / QUIET_S * 100)
 	record("GB written a day by each server", (steps.written_bytes(c.nodes) - bytes) / #c.nodes / QUIET_S * 86400 / 1e9)
-	for pause_s in PAUSES:gmatch("%S+") do
+	-- After a longer pause all workers reconnect, and a thousand in one process then use up the machine's CPU.
+	local pauses = PAUSES or count > 100 and "2.5" or "4 4.5"
+	for pause_s in pauses:gmatch("%S+") do
 		local stops = count_lines(out, "stop")
 		for _, node in ipairs(c.nodes) do node:pause() end
 		proc.sleep_ms(math.floor(pause_s * 1000))

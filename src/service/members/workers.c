@@ -25,14 +25,8 @@ static bool accepts_states(struct svc_task *t, struct store_txn *txn)
 
 struct svc_worker_terms svc_worker_terms_of(struct svc_task *t, struct store_txn *txn)
 {
-	struct member_timing timing = worker_timing_of(svc_member_timing(t->svc->shared));
-	uint64_t members;
-
-	if (store_count(txn, STORE_MEMBERS, &members) != 0)
-		members = 0;
-	timing.heartbeat_ms = worker_heartbeat_ms(&timing, members);
 	return (struct svc_worker_terms){
-		.timing = timing,
+		.timing = worker_timing_of(svc_member_timing(t->svc->shared)),
 		.accepts_states = accepts_states(t, txn),
 		.accepts_restarting = fsm_get_format(txn) >= FSM_FORMAT_6,
 		.accepts_checking = fsm_get_format(txn) >= FSM_FORMAT_7,

@@ -2,6 +2,8 @@
 
 local outcome = {}
 
+local HAS_REMAINDER = { leaderships = true, replicas = true, ["in-sync replicas"] = true }
+
 local function join_sorted(list)
 	table.sort(list)
 	return table.concat(list, " ")
@@ -53,15 +55,15 @@ function outcome.compare(live, kit)
 	return lines
 end
 
--- Returns true if the only difference is that some members lead one partition more, and as many others one less.
+-- Returns true if some members only lead or hold one partition more, and as many others one less.
 function outcome.differ_in_remainder(live, kit)
 	local live_counts, kit_counts = {}, {}
 	for _, line in ipairs(outcome.compare(live, kit)) do
-		local name = line:match("^(leaderships of .-):")
+		local name, what = line:match("^((.-) of .-):")
 		local live_count, kit_count = tonumber(live[name]) or 0, tonumber(kit[name]) or 0
-		if not name or math.abs(live_count - kit_count) > 1 then return false end
-		table.insert(live_counts, live_count)
-		table.insert(kit_counts, kit_count)
+		if not HAS_REMAINDER[what] or math.abs(live_count - kit_count) > 1 then return false end
+		table.insert(live_counts, what .. "=" .. live_count)
+		table.insert(kit_counts, what .. "=" .. kit_count)
 	end
 	return join_sorted(live_counts) == join_sorted(kit_counts)
 end

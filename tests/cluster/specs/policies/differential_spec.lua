@@ -25,8 +25,9 @@ end
 
 -- Returns the differences that must not exist, and whether the assignments differ.
 --
--- Where ten leaderships are spread over three members, timing decides which member leads four: two runs on a server
--- differ in that too. Such a difference is accepted only if the kit would also come to rest in the cluster's state.
+-- Where ten leaderships or replicas are spread over three members, timing decides which member has four: two runs on a
+-- server differ in that too. Such a difference is accepted only if the kit would also come to rest in the cluster's
+-- state.
 local function find_differences(drawn, live, live_state, kit)
 	local live_facts, live_assignments = outcome.of(live_state)
 	local kit_facts, kit_assignments = outcome.of(kit:state())

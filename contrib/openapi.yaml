@@ -6954,11 +6954,12 @@ components:
     shard:
       type: object
       properties:
+        checking: { type: boolean }
         count: { type: integer, format: int64, minimum: 0 }
         partition: { type: integer, format: int64, minimum: 0 }
         port: { type: integer, format: int64, minimum: 0 }
         release: { type: boolean }
-        state: { type: string, enum: [running, starting, failed, checking] }
+        state: { type: string, enum: [running, starting, failed] }
         token: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
         topic_id: { type: string }

@@ -135,6 +135,9 @@ local function heartbeat(s)
   else
     for _, grant in ipairs(response.shards) do
       assert(is_grant(grant), "the server listed a malformed shard")
+      if grant.checking then -- The shards compare this with the state that they would report.
+        grant.state = "checking"
+      end
     end
     s.grants = response.shards_unchanged and s.grants or response.shards
     s.shards_digest = response.shards_digest

@@ -120,7 +120,7 @@ return {
 	new_worker = "id session heartbeat_ms:uint lease_ms:uint accepts_states?:bool accepts_restarting?:bool "
 		.. "accepts_checking?:bool +server_addrs",
 	shard = [[topic topic_id partition:uint count:uint token:uint release:bool write_without_lease:bool
-		state?:(running,starting,failed,checking) port?:uint]],
+		state?:(running,starting,failed) checking?:bool port?:uint]],
 	worker_state = [[version:uint heartbeat_ms:uint lease_ms:uint accepts_states?:bool accepts_restarting?:bool
 		accepts_checking?:bool +worker_readiness shards:shard[] shards_digest? shards_unchanged?:bool
 		+server_addrs]],

@@ -199,7 +199,9 @@ static void put_run(struct json_writer *w, struct store_txn *txn, const struct f
 {
 	const struct fsm_run run = fsm_get_run(txn, at->topic, at->partition);
 
-	json_field_cstr(w, "state", run.is_checking ? SHARD_CHECKING : shard_state_names[run.state]);
+	json_field_cstr(w, "state", shard_state_names[run.state]);
+	if (run.is_checking) /* Generated clients reject a new value of `state`. */
+		json_field_bool(w, SHARD_CHECKING, true);
 	if (run.port)
 		json_field_u64(w, "port", run.port);
 }

@@ -9,7 +9,8 @@ local list_samples = require "bench.cost.samples"
 local MAX_INSTRUCTIONS = 27000000
 local SAMPLES = list_samples { width = 200, page = 50, worker = "w1", decision = "1-1", cluster = "0000000000001234" }
 -- These need a Raft node or a cluster secret, which turns.c does not have.
-local NEEDS_DAEMON = { ["/v1/cluster/backup"] = true, ["/v1/remotes"] = true, ["/v1/remotes/{name}"] = true }
+local NEEDS_DAEMON = { ["/v1/cluster/backup"] = true, ["/v1/remotes"] = true, ["/v1/remotes/{name}"] = true,
+	["/v1/replay"] = true }
 
 -- Returns the instructions of each target's longest turn, and the set of targets that succeeded.
 local function count(routes)

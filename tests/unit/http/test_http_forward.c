@@ -312,12 +312,13 @@ static void test_forward_answers_a_renewal_before_a_registration(void **state)
 {
 	(void)state;
 	static const char *const paths[] = { "/v1/workers/w/heartbeat", "/v1/cluster/members/b/heartbeat" };
-	const struct svc_answer renewed = { .status = 200, .index = world.index + 1 };
 	struct client writer, member;
 	struct reply r;
 	char request[128];
 
 	for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
+		const struct svc_answer renewed = { .status = 200, .index = world.index + 1 };
+
 		client_open(&writer);
 		client_open(&member);
 		client_sends(&writer, "POST /v1/cluster/members HTTP/1.1\r\nHost: a\r\nX-Veena-Client: y\r\n\r\n");
@@ -332,6 +333,9 @@ static void test_forward_answers_a_renewal_before_a_registration(void **state)
 		assert_reply(&r, 200, NULL);
 		assert_string_equal(reply_field(&r, "X-Veena-Applied"), "no");
 		assert_false(has_reply(&writer));
+		add_member(i == 0 ? "n8" : "n9", true);
+		wait_reply(&writer, &r);
+		assert_null(reply_field(&r, "X-Veena-Applied"));
 		client_close(&writer);
 		client_close(&member);
 	}

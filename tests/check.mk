@@ -138,7 +138,7 @@ jobs 3
 $(journeys_line)
 $(call cluster_lines,1200,short,$(call starting_with,$(LONG_TAGGED_SPECS),$(TAGGED_SPECS)), \
 	--tags=extended,-extended)
-$(call cluster_lines,400,short,$(EXTENDED_SPECS))
+$(call cluster_lines,800,short,$(EXTENDED_SPECS))
 wait $(BUSY_JOBS)
 $(call unit_lines,unit,$(EXTENDED_UNITS),SCALE=full)
 counts! 300 limp/extended $(limp_extended)

@@ -67,6 +67,15 @@ describe("the manual", function()
 		for path in output_of("find docs -name '*.md'"):gmatch("[^\n]+") do assert(reached[path], path) end
 	end)
 
+	it("lists every page once in its contents", function()
+		local listed, pages = { "docs/README.md" }, {}
+		for path in read("docs/README.md"):gmatch("\n%- %b[]%(([^)]+)%)") do table.insert(listed, "docs/" .. path) end
+		for path in output_of("find docs -name '*.md'"):gmatch("[^\n]+") do table.insert(pages, path) end
+		table.sort(listed)
+		table.sort(pages)
+		assert.same(pages, listed)
+	end)
+
 	it("names only make targets that exist", function()
 		local known = output_of("MAKEFLAGS= make -qp help 2>/dev/null || true")
 		for path in markdown_files() do

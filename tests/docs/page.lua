@@ -50,11 +50,38 @@ function page.commands(path, heading)
 	return commands
 end
 
--- The steps of the operator's pages, which continue one another.
+-- Returns the steps of a page from the heading `from` up to, but not including, the heading `before`. Each heading must
+-- have steps. Without them, the range starts or ends with the page.
+function page.steps_between(path, from, before)
+	local steps = page.steps(path)
+	local function first_step(heading)
+		for i, step in ipairs(steps) do
+			if step.section == heading then return i end
+		end
+		error(("%s has no steps under %q"):format(path, heading))
+	end
+	local first = 1
+	local last = #steps
+	if from then first = first_step(from) end
+	if before then last = first_step(before) - 1 end
+	assert(first <= last, path .. " has no steps in that range")
+	return table.move(steps, first, last, 1, {})
+end
+
+-- The steps of the operator's pages, in the order in which they continue one another.
 function page.runbook()
+	local parts = {
+		{ page = "setup" },
+		{ page = "recovery", before = "Recover from the loss of a quorum" },
+		{ page = "routine" },
+		{ page = "security", from = "Rotate certificates and secrets", before = "Reset a lost admin password" },
+		{ page = "recovery", from = "Recover from the loss of a quorum", before = "Undo a delete" },
+		{ page = "security", from = "Reset a lost admin password" },
+	}
 	local steps = {}
-	for _, name in ipairs { "setup", "backups", "routine", "rotation", "disasters" } do
-		for _, step in ipairs(page.steps("docs/operations/" .. name .. ".md")) do steps[#steps + 1] = step end
+	for _, part in ipairs(parts) do
+		local path = "docs/operations/" .. part.page .. ".md"
+		for _, step in ipairs(page.steps_between(path, part.from, part.before)) do table.insert(steps, step) end
 	end
 	return steps
 end

@@ -10,8 +10,8 @@ local setup = require "journeys.setup"
 local await, follow, run = operator.await, operator.follow, operator.run
 
 local ROUTINE, REDIS, WORKERS = "docs/operations/routine.md", "docs/redis.md", "docs/workers.md"
-local BACKUPS, ROTATION = "docs/operations/backups.md", "docs/operations/rotation.md"
-local DISASTERS = "docs/operations/disasters.md"
+local RECOVERY = "docs/operations/recovery.md"
+local SECURITY = "docs/operations/security.md"
 
 local WORKERS_OFF_S = 18
 -- Partitions resume as soon as `adopt` has run. Shards wait until the leases of the lost cluster have ended.
@@ -119,14 +119,14 @@ step("rotate-tokens", { rest_s = 12 }, function()
 	} do
 		local hosts = run("cd hosts && ls */%s/%s.token | cut -d/ -f1 | xargs", token.dir, token.user):match("[^\n]+")
 		run("cp %s.token revoked.token", token.user)
-		follow(ROTATION, "Rotate a token",
+		follow(SECURITY, "Rotate a token",
 			{ replace = { brokers = token.user, ["b1 b2 b3"] = hosts, ["/etc/veena"] = token.dir } })
 		await("the old token is refused", "veena --token-file revoked.token whoami 2>&1 | grep unauth")
 	end
 end)
 
 step("backup", {}, function()
-	follow(BACKUPS, "Back up")
+	follow(RECOVERY, "Back up")
 	redis.back_up_and_restore()
 end)
 
@@ -208,7 +208,7 @@ step("replace-server", {}, function()
 end)
 
 step("renew-certs", { needs = "replace-server" }, function()
-	follow(ROTATION, "Rotate certificates and secrets", { only = "do scp cluster/$n/$n.pem" })
+	follow(SECURITY, "Rotate certificates and secrets", { only = "do scp cluster/$n/$n.pem" })
 	await("n1 serves its new certificate", [[serial=$(openssl x509 -noout -serial <cluster/n1/n1.pem)
 		openssl s_client -connect 10.0.0.1:7942 | openssl x509 -noout -serial | grep -x $serial]])
 end)
@@ -217,7 +217,7 @@ end)
 step("restore", { needs = "replace-server", outage_s = RESTORE_OUTAGE_S }, function()
 	run("veena backup tuesday.backup && veena topics create late -p 2 -r 3 --min-in-sync 2")
 	run("veena health --wait --timeout 90s && seq 5 | example-broker produce late 0")
-	follow(DISASTERS, "Restore from a backup")
+	follow(RECOVERY, "Restore from a backup")
 	await("every broker has reported", "veena -e 'assert(#recovery.status().waiting_for == 0)'")
 	run("veena recovery adopt | grep 'veena topics alter late --min-in-sync 2'")
 	run("veena topics alter late --min-in-sync 2")

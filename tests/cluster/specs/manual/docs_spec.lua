@@ -239,7 +239,9 @@ describe("the commands in", function()
 			if step.command == "veena backup tuesday.backup" then run(c, { command = ADD_PARTITIONS }) end
 			run(c, step)
 			if step.section == "Three servers" and steps[i + 1].section ~= step.section then
-				for _, name in ipairs { "operations/security", "reference/protocol", "operations/cli",
+				local access = page.steps_between("docs/operations/security.md", nil, "Rotate certificates and secrets")
+				for _, each in ipairs(access) do run(c, each) end
+				for _, name in ipairs { "reference/protocol", "operations/cli",
 					"operations/repl", "reference/configuration" } do
 					run_page(c, "docs/" .. name .. ".md")
 				end

@@ -129,7 +129,7 @@ end)
 describe("the guide to the REPL", function()
 	harness.case("shows what its tasks print #extended", { nodes = 1, flags = { "--own-partitions", "off" } }, function(c)
 		local sh, ports, tasks = shell(c), harness.proc.free_ports(3), {}
-		for input, shown in harness.read("docs/operations/repl.md"):gmatch("```lua\n(.-)\n```\n\n```text\n(.-)\n```") do
+		for input, shown in harness.read("docs/operations/cli.md"):gmatch("```lua\n(.-)\n```\n\n```text\n(.-)\n```") do
 			table.insert(tasks, { input = input, shown = shown })
 		end
 		assert.equal(5, #tasks)

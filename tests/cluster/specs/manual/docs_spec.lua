@@ -242,7 +242,7 @@ describe("the commands in", function()
 				local access = page.steps_between("docs/operations/security.md", nil, "Rotate certificates and secrets")
 				for _, each in ipairs(access) do run(c, each) end
 				for _, name in ipairs { "reference/protocol", "operations/cli",
-					"operations/repl", "reference/configuration" } do
+					"reference/configuration" } do
 					run_page(c, "docs/" .. name .. ".md")
 				end
 				-- Those pages leave a stopped broker and its topics, and the procedures expect a healthy cluster.

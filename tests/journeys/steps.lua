@@ -213,6 +213,23 @@ step("renew-certs", { needs = "replace-server" }, function()
 		openssl s_client -connect 10.0.0.1:7942 | openssl x509 -noout -serial | grep -x $serial]])
 end)
 
+-- A leader that was moved away with a write in flight keeps that record in its old copy. The hold cannot know that the
+-- record was never acknowledged, so the operator must give it up. A producer has only one write in flight.
+local CHECK_LOGS_AT_RISK = [[veena -e 'for _, difference in ipairs(recovery.status().differences) do
+	for _, log in ipairs(difference.logs) do
+		local is_last_write = difference.kind == "diverged" and log.at_risk_from == log.leo - 1
+		assert(is_last_write or not log.at_risk, log.member .. " has records at risk")
+	end
+end']]
+
+local function finish_recovery()
+	local status, output = operator.try("veena --yes recovery finish")
+	if status == 0 then return end
+	assert(output:find("and 0 member(s) have not reported (data_loss)", 1, true), output)
+	run(CHECK_LOGS_AT_RISK)
+	run("veena --yes recovery finish --accept-data-loss")
+end
+
 -- The backup lacks a topic, and the clients write on until the servers stop.
 step("restore", { needs = "replace-server", outage_s = RESTORE_OUTAGE_S }, function()
 	run("veena backup tuesday.backup && veena topics create late -p 2 -r 3 --min-in-sync 2")
@@ -222,7 +239,7 @@ step("restore", { needs = "replace-server", outage_s = RESTORE_OUTAGE_S }, funct
 	run("veena recovery adopt | grep 'veena topics alter late --min-in-sync 2'")
 	run("veena topics alter late --min-in-sync 2")
 	clients.await_progress()
-	run("veena --yes recovery finish")
+	finish_recovery()
 	run("test $(example-broker consume late 0 | wc -l) = 5 && veena --yes topics delete late")
 end)
 

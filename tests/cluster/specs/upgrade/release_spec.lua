@@ -259,6 +259,7 @@ describe("F26: a cluster of the earlier release #extended", function()
 		run("%s backup %s/mixed", release.cli(c, VEENA), c.dir)
 		run("%s restore %s/mixed --data %s/restored", release.veena, c.dir, c.dir)
 		restart(n2, release.veenad)
+		n1:post("/v1/cluster/snapshot", "{}", 200)
 		n1:stop()
 		assert(os.remove(n1.data .. "/fsm.mark"))
 		n1.program = release.veenad

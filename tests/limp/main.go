@@ -1,5 +1,5 @@
 // Limp runs servers, example brokers, workers and producers through a matrix of slow, stalling and dead parts.
-// See "Slow parts" in docs/reference/failures.md.
+// See "Slow disks and networks" in docs/reference/failures.md.
 package main
 
 import (

@@ -1,5 +1,5 @@
 -- How long a user waits for a plan: the last release's command and this one in turn, on the same inputs.
--- docs/benchmarks.md describes the parts. PARTITIONS scales all inputs, and the goals are set for its default.
+-- docs/contributing/benchmarks.md describes the parts. PARTITIONS scales all inputs; the goals are set for its default.
 
 local brokers = require "bench.brokers"
 local datanodes = require "cluster.datanodes"

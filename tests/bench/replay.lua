@@ -1,6 +1,6 @@
 -- How long does `veena simulate --since 12h` compute for 30 brokers and 10,000 partitions? The night has a rack's
 -- reboot, a flapping broker and a broker that dies. Like the command, this replays it under the policies of that time,
--- and then under a candidate that rebuilds the dead broker. docs/benchmarks.md has the method.
+-- and then under a candidate that rebuilds the dead broker. docs/contributing/benchmarks.md has the method.
 
 local veena = require "veena.spec" -- It makes its other modules available.
 local dice = require "veena.spec.dice"

@@ -1,4 +1,4 @@
-/* wal/record.c - one record as bytes. Layout: docs/reference/formats.md.
+/* wal/record.c - one record as bytes. Layout: docs/contributing/storage-formats.md.
  *
  * A record is only ever believed whole: the CRC covers all of it, length and padding included, and starts from the
  * random word of its segment, so that bytes left from another file or another life of this one cannot verify.

@@ -4,7 +4,7 @@
  * that queued meanwhile shares the next sync. A conflict is overridden by a later record of lower index, never erased.
  * How it fails: any failed write or sync is final - every later call answers ERR_IO and the node stops; a restart
  * re-reads the log. A full disk is ERR_FULL from the call that met it, and as final. Formats and recovery are drawn in
- * docs/reference/formats.md.
+ * docs/contributing/storage-formats.md.
  * Thread: log, except wal_read and wal_prepare_segment (work pool; they take no lock the log thread waits for) and what
  * says "any thread". wal_open and wal_close: nobody else uses the handle.
  */

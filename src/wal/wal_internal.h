@@ -1,4 +1,4 @@
-/* wal/wal_internal.h - what the files of wal/ share. Formats and the reasons for them: docs/reference/formats.md. */
+/* wal/wal_internal.h - what the files of wal/ share. Formats and reasons: docs/contributing/storage-formats.md. */
 #ifndef WAL_WAL_INTERNAL_H
 #define WAL_WAL_INTERNAL_H
 

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <lauxlib.h>
 #include <signal.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -10,7 +11,7 @@
 
 #include "cli/cli.h"
 
-enum { CHANGES = 1, DRAFT_NAMES };
+enum { CHANGES = 1, DRAFT_NAMES, REMOVED_PATHS };
 
 struct change {
 	const char *path;
@@ -41,8 +42,16 @@ static int write_file(const char *path, int flags, const struct change *change)
 	return error;
 }
 
-/* A rename would destroy a link or a device such as /dev/stdout, and would overrule a file's write protection. It also
- * needs a writable directory. Those files get no draft, and are written in place. */
+/* A rename would destroy a link or a device such as /dev/stdout, overrule a file's write protection, and take a file
+ * from its owner or from its other hard links. It also needs a writable directory. */
+static bool may_rename_over(const char *path, const char *dir, const struct stat *old)
+{
+	if (!S_ISREG(old->st_mode) || old->st_nlink > 1 || old->st_uid != geteuid())
+		return false;
+	return access(path, W_OK) == 0 && access(dir, W_OK) == 0;
+}
+
+/* A file without a draft is written in place, before any removal. So one that is removed first always gets a draft. */
 static void name_draft(lua_State *L, struct change *change, lua_Integer number)
 {
 	const char *slash = strrchr(change->path, '/');
@@ -52,10 +61,12 @@ static void name_draft(lua_State *L, struct change *change, lua_Integer number)
 	else
 		lua_pushliteral(L, "./");
 	const char *dir = lua_tostring(L, -1);
+	const bool is_removed = lua_getfield(L, REMOVED_PATHS, change->path) != LUA_TNIL;
 	if (lstat(change->path, &old) == 0) {
-		if (!S_ISREG(old.st_mode) || access(change->path, W_OK) != 0 || access(dir, W_OK) != 0)
+		if (!is_removed && !may_rename_over(change->path, dir, &old))
 			return;
-		change->mode = (int)(old.st_mode & 0777);
+		if (S_ISREG(old.st_mode))
+			change->mode = (int)(old.st_mode & 0777);
 	}
 	change->draft = lua_pushfstring(L, "%s.veena-%d-%I.part", dir, (int)getpid(), (LUAI_UACINT)number);
 	lua_rawseti(L, DRAFT_NAMES, number);
@@ -72,6 +83,9 @@ static void read_change(lua_State *L, struct change *change, lua_Integer number)
 	if (lua_getfield(L, top + 1, "text") == LUA_TSTRING) {
 		change->text = lua_tolstring(L, -1, &change->len);
 		name_draft(L, change, number);
+	} else {
+		lua_pushboolean(L, true);
+		lua_setfield(L, REMOVED_PATHS, change->path);
 	}
 	lua_settop(L, top);
 }
@@ -90,10 +104,21 @@ static int write_draft(const struct change *change)
 	return write_file(change->draft, O_EXCL, change);
 }
 
+static int rename_draft(const struct change *change)
+{
+	if (rename(change->draft, change->path) == 0)
+		return 0;
+	if (errno != EBUSY)
+		return errno;
+	/* The file is a mount point, as when it alone is mounted into a container. */
+	(void)unlink(change->draft);
+	return write_file(change->path, O_TRUNC, change);
+}
+
 static int publish(const struct change *change)
 {
-	if (change->draft && rename(change->draft, change->path) != 0)
-		return errno;
+	if (change->draft)
+		return rename_draft(change);
 	if (!change->text && unlink(change->path) != 0 && errno != ENOENT)
 		return errno;
 	return 0;
@@ -134,6 +159,7 @@ static int replace(lua_State *L)
 {
 	luaL_checktype(L, CHANGES, LUA_TTABLE);
 	lua_settop(L, CHANGES);
+	lua_newtable(L);
 	lua_newtable(L);
 	const size_t count = lua_rawlen(L, CHANGES);
 	struct change *changes = lua_newuserdatauv(L, count * sizeof(*changes), 0);

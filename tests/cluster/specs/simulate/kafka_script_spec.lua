@@ -192,5 +192,18 @@ describe("the folder of a plan for Kafka", function()
 		prepare(sh)
 		sh:ok("chmod 750 b/run.sh && : >plan && ln -s plan link")
 		sh:ok(SIMULATE .. "--drain 2 --out link && test -L link && test -s plan && stat -c %a b/run.sh", "\n750\n")
+		sh:ok(": >plan && ln plan twin && ln b/run.sh old-script")
+		sh:ok(SIMULATE .. "--drain 1 --out plan && test -s twin && test -s b/run.sh")
+	end)
+
+	local name = "writes to a file that is a mount point, as in a container"
+	if not os.execute("unshare --map-root-user --mount true 2>/dev/null") then
+		return pending(name .. ": this user cannot make a mount namespace")
+	end
+	case(name, function(sh)
+		prepare(sh)
+		sh:ok(": >outside && unshare --map-root-user --mount sh -c 'mount --bind outside plan && " .. SIMULATE ..
+			"--drain 1 --out plan'")
+		sh:ok("test -s outside && ! ls -A | grep part")
 	end)
 end)

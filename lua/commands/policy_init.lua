@@ -94,6 +94,8 @@ local REBALANCE = [[
 --!veena 2
 -- The built-in rebalance with one rule: a topic with the label balance=night is balanced only in the early hours, UTC.
 -- Repairs and drains go on at any time, because the rule does not list them in `causes`.
+--
+-- A push skips the folder `optional`. To use this policy, move it and its spec beside layout.lua.
 
 ---@type rebalance.Rule
 local night = {
@@ -196,6 +198,7 @@ else
 fi
 ]]
 
+local OPTIONAL = "/optional"
 local EXAMPLES = { ["layout.lua"] = LAYOUT, ["layout_spec.lua"] = LAYOUT_SPEC, ["placement.lua"] = PLACEMENT,
   ["placement_spec.lua"] = PLACEMENT_SPEC }
 local TOOLS = { [".luacheckrc"] = LUACHECK, [".luarc.json"] = LUARC, ["ci.sh"] = CI, [".gitignore"] = "lcov.info\n",
@@ -215,10 +218,12 @@ local function list_files(dir, with_examples)
     end
     contents[path] = EXAMPLES[name]
   end
-  -- Earlier releases had no such example, and so accepted a folder with a rebalance policy of the user's own.
-  if with_examples and not files.exists(dir .. "/rebalance.lua") and not files.exists(dir .. "/rebalance_spec.lua") then
-    contents[dir .. "/rebalance.lua"] = REBALANCE
-    contents[dir .. "/rebalance_spec.lua"] = REBALANCE_SPEC
+  -- A push of the folder skips this subfolder. Scripts push a new folder, or copy their own rebalance.lua into it, and
+  -- expect the example neither to replace the active rebalance policy nor to test theirs.
+  local optional = dir .. OPTIONAL
+  if with_examples and not files.exists(optional) then
+    contents[optional .. "/rebalance.lua"] = REBALANCE
+    contents[optional .. "/rebalance_spec.lua"] = REBALANCE_SPEC
   end
   for name, text in pairs(TOOLS) do
     contents[dir .. "/" .. name] = not files.exists(dir .. "/" .. name) and text or nil
@@ -244,6 +249,9 @@ local function init(_, call)
   local contents = list_files(dir, with_examples)
   local paths = texts.sorted_keys(contents)
   files.make_directory(dir .. "/types")
+  if contents[dir .. OPTIONAL .. "/rebalance.lua"] then
+    files.make_directory(dir .. OPTIONAL)
+  end
   for _, path in ipairs(paths) do
     files.write(path, contents[path])
   end

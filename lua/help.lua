@@ -306,6 +306,15 @@ local function print_group(name)
       width = math.max(width, #with_args(verb))
     end
   end
+  if not term.is_terminal("stdout") then -- Scripts search a group's help for an option.
+    for i, verb in ipairs(group) do
+      if i > 1 then
+        print()
+      end
+      print_verb(verb)
+    end
+    return group[1] ~= nil
+  end
   for _, verb in ipairs(group) do
     print_beside(("veena %s%s  "):format(with_args(verb), (" "):rep(width - #with_args(verb))), verb.about)
   end

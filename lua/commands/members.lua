@@ -405,8 +405,7 @@ return function(verb, kit)
     verb{
       name = name,
       args = { "ID" },
-      members_from = 1,
-      options = { DRY_RUN },
+      options = { DRY_RUN }, -- No `members_from`: such a server is not a member, and a worker may have its host's name.
       about = name == "forget" and "Alias for members forget" or "Remove a server that never registered",
       example = ("veena %s n4"):format(name),
       run = function(c, call)

@@ -1,10 +1,10 @@
 -- Accept a worker's name wherever a command takes a member's id. The id has a new random suffix at every start.
 
-local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local http = require "veena.http"
 local json = require "veena.json"
 local selectors = require "veena.spec.selectors"
+local terminal = require "veena.terminal"
 
 local worker_names = {}
 
@@ -34,8 +34,8 @@ function worker_names.resolve(c, word)
   end
   local list = client.try(c.call, c, "GET", MEMBERS) or { members = {} }
   local id, problem = selectors.find_worker(list.members, word)
-  if problem then
-    client.fail(EXIT.FAILED, problem)
+  if problem then -- The word then counts as an unknown id: a filter matches nothing, and any other command fails.
+    terminal.complain("veena: warning: " .. problem)
   end
   return id or word
 end

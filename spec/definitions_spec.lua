@@ -52,8 +52,8 @@ local TABLES = {
   { "layout.Member", "goals", "The objects", "Member `m`", more = true },
   { "module.engine", "goals", "The engine", "Function" },
   { "liveness.Rule", "liveness", "Rules", "Field of a rule" },
-  { "liveness.Params", "failures", "The built-in liveness policy", "Parameter" },
-  { "liveness.Overrides", "failures", "The built-in liveness policy", "Parameter" },
+  { "liveness.Params", "configuration", "Liveness parameters", "Parameter" },
+  { "liveness.Overrides", "configuration", "Liveness parameters", "Parameter" },
   { "liveness.Evidence", "liveness", "The evidence", "Field |" },
   { "liveness.Slow", "liveness", "The evidence", "Field of `slow`" },
   { "liveness.KeptOut", "liveness", "The evidence", "Field of `kept_out`" },
@@ -93,6 +93,9 @@ describe("the editor definitions", function()
 
   it("list the settings of the reference", function()
     local listed, wanted = {}, documented("configuration", "Cluster settings", "Setting")
+    for _, name in ipairs(documented("configuration", "Fleet settings", "Setting")) do
+      table.insert(wanted, name)
+    end
     for name in DEFINITIONS:match("@alias veena%.Setting ([^\n]*)"):gmatch('"(.-)"') do
       table.insert(listed, name)
       assert.is_not_nil(veena.cluster{}:setting(name))

@@ -22,7 +22,7 @@
 #include "base/err.h"
 
 /* One list: enum, and the name in the file. The first eight are Narad's buckets, keys and values as Narad keeps them;
- * the x_ ones are veena's own, listed in docs/reference/formats.md. New ones go at the end: digests are stored in
+ * the x_ ones are veena's own, listed in src/store/README.md. New ones go at the end: digests are stored in
  * this order. */
 #define STORE_DB_MAP(X)                                                                                                \
 	X(TOPICS, "topics")                                                                                            \

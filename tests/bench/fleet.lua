@@ -1,4 +1,5 @@
--- veena as the controller of a fleet, beside the previous release and etcd. docs/benchmarks.md lists the options.
+-- veena as the controller of a fleet, beside the previous release and etcd.
+-- docs/contributing/benchmarks.md lists the options.
 
 local brokers = require "bench.brokers"
 local grpc = require "bench.grpc"

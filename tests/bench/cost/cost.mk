@@ -1,4 +1,4 @@
-# Benchmarks of how cost grows. docs/benchmarks.md describes them.
+# Benchmarks of how cost grows. docs/contributing/benchmarks.md describes them.
 
 COST_PROGRAMS := $(B)/release/lib/proc.so $(B)/release/api-tables
 COST_ENV = $(call LUA_PATHS,release) BENCH=$(B)/release/bench API_TABLES=$(B)/release/api-tables

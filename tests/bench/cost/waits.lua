@@ -1,4 +1,4 @@
--- How long each read route can hold up a heartbeat. docs/benchmarks.md describes the method.
+-- How long each read route can hold up a heartbeat. docs/contributing/benchmarks.md has the method.
 
 local build_cluster = require "bench.cost.degraded"
 local list_routes = require "bench.cost.requests"

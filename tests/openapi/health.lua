@@ -14,7 +14,7 @@ return function(reasons)
 	for i, r in ipairs(reasons) do
 		rows[i] = ("| [`%s`](../operations/troubleshooting.md#%s) | %s | %s | %s |\n")
 			:format(r.code, r.code, r.severity, r.scope, r.alarm and "yes" or "no")
-		guide = replace(guide, ('(<a id="%s">[^|]*|[^|]*| )[^\n]*'):format(r.code), r.remedy .. " |",
+		guide = replace(guide, ("(\n### %s\n[^*]*%%*%%*What to do:%%*%%* )[^\n]*"):format(r.code), r.remedy,
 			("%s needs one entry for %s"):format(GUIDE, r.code))
 	end
 	local reference = replace(assert(io.open(REFERENCE)):read("a"), "(| Scope | Alarm |\n[|-]*\n).-\n\n",

@@ -160,7 +160,7 @@ run: deps-run ## Install dependencies, build, and start a single node
 
 # ---- generated sources ----
 
-GEN := bytecode embed modules version
+GEN := bytecode embed manual modules version
 EMBEDDED := $(filter lua/%.lua policies/%.lua contrib/openapi.yaml $(addprefix src/http/web/%.,html css js svg),$(FILES))
 
 # A removed file must leave embed.c too, hence the list.
@@ -174,6 +174,10 @@ $(B)/gen/bytecode.c: src/base/embed.lua $(COMPILED) $(B)/gen/embed.list
 POLICY_MODULES := $(filter-out %/init.lua,$(filter policies/engine/%.lua policies/rules/%.lua,$(FILES)))
 $(B)/gen/modules.c: src/base/embed.lua $(POLICY_MODULES) $(B)/gen/embed.list
 	$(Q)$(LUA) src/base/embed.lua --modules $(POLICY_MODULES) >$@
+# The users' pages, for `veena help`.
+MANUAL := $(sort $(shell find docs -name contributing -prune -o -name '*.md' -print))
+$(B)/gen/manual.c: src/base/embed.lua $(MANUAL) $(B)/gen/manual.list
+	$(Q)$(LUA) src/base/embed.lua --manual $(MANUAL) >$@
 # Both files are empty without CodeMirror. Installed files have old dates, so only a comparison detects a change.
 CODEMIRROR_js := lib/codemirror.js mode/lua/lua.js addon/edit/matchbrackets.js
 CODEMIRROR_css := lib/codemirror.css
@@ -187,6 +191,8 @@ $(B)/gen/version.c: $(B)/gen/version.list
 keep = @mkdir -p $(dir $1); text=$(call quote,$2); echo "$$text" | cmp -s - $1 || echo "$$text" >$1
 $(B)/gen/embed.list: .FORCE
 	$(call keep,$@,$(EMBEDDED))
+$(B)/gen/manual.list: .FORCE
+	$(call keep,$@,$(MANUAL))
 $(B)/gen/version.list: .FORCE
 	$(call keep,$@,$(VERSION))
 
@@ -248,7 +254,7 @@ include $(shell find $(VARIANTS:%=$(B)/%) -name '*.d' 2>/dev/null)
 PARTS_MK := contrib/deps.mk contrib/packaging.mk tests/tests.mk tests/fuzz/fuzz.mk tests/model/model.mk tests/bench/bench.mk \
 	tests/bench/cost/cost.mk \
 	tests/lint/lint.mk tests/check.mk contrib/redis/redis.mk contrib/go/go.mk tests/limp/limp.mk tests/mutation/mutation.mk \
-	tests/workers/workers.mk tests/connections/connections.mk tests/journeys/journeys.mk
+	tests/workers/workers.mk tests/connections/connections.mk tests/journeys/journeys.mk contrib/site/site.mk
 include $(PARTS_MK)
 
 .PHONY: help clean

@@ -259,7 +259,9 @@ local function print_all()
   help.print_first()
   local width = help.print_verbs(with_args)
   for _, line in ipairs{ { "help [COMMAND]", "Show help for all commands, or one" },
-    { "help jobs", "Show commands for common tasks" }, { "help codes", "List the error codes" } } do
+    { "help jobs", "Show commands for common tasks" }, { "help codes", "List the error codes" },
+    { "help CODE", "Explain a health reason or an error code" },
+    { "help docs[/PAGE]", "Show the manual's contents, or a page" } } do
     print_beside(("  %s%s  "):format(line[1], (" "):rep(width - #line[1])), line[2])
   end
   print()
@@ -350,10 +352,16 @@ function help.print(words, as_call)
   end
   -- A group's name, `topics`, stands for all of it, though it is an alias too.
   local is_group = print_group(name)
-  if not is_group then
-    terminal.complain("veena: " .. help.unknown(words))
+  if is_group then
+    return true
   end
-  return is_group
+  -- The manual comes last, so that a code never hides a command of the same name.
+  local manual = require "veena.manual"
+  local is_found, problem = manual.print(name)
+  if not is_found then
+    terminal.complain("veena: " .. (problem or help.unknown(words, manual.codes())))
+  end
+  return is_found
 end
 
 -- How many letters must be put in, taken out or changed to make one word of the other.
@@ -396,9 +404,14 @@ local function shorten(names)
   return (#names <= SUGGESTIONS_MAX or #groups == 1) and names or { table.unpack(groups, 1, SUGGESTIONS_MAX) }
 end
 
--- A sentence about words that name no verb, with the nearest that do.
-function help.unknown(words)
+-- A sentence about words that name no verb, with the nearest that do. `codes` are further words that may be meant.
+function help.unknown(words, codes)
   local near, group = {}, spellings.group(words[1])
+  for _, code in ipairs(codes or {}) do
+    if distance(words[1], code) <= 2 then
+      table.insert(near, code)
+    end
+  end
   local typed = table.concat(words, " ", 1, words[2] and not words[2]:find("^%-") and 2 or 1) -- A password may follow.
   for _, verb in ipairs(verbs.all()) do
     if words[2] and distance((group or words[1]) .. " " .. words[2], verb.name) <= 2 then

@@ -46,5 +46,6 @@ elseif type(result) ~= "table" or not result.exit then
   error(terminal.escape(tostring(result)), 0)
 elseif result.message then
   terminal.complain("veena: " .. result.message)
+  require("veena.manual").point_from(result.message, result.code)
 end
 return result.exit

@@ -55,6 +55,7 @@ return {
     local _, problem = pcall(run, global, table.unpack(words))
     local failure = type(problem) == "table" and problem or { message = problem }
     io.stderr:write("veena: agent: ", tostring(failure.message), "\n")
+    require("veena.manual").point_from(tostring(failure.message))
     return failure.exit or EXIT.FAILED
   end,
 }

@@ -4,6 +4,7 @@ local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local files = require "veena.files"
 local json = require "veena.json"
+local manual = require "veena.manual"
 local output = require "veena.output"
 local term = require "veena.term"
 
@@ -93,6 +94,9 @@ local function show_failure(result)
   print(("\n%s: %s"):format(result.name, result.message))
   print(rule and ("  Rule %d: %s\n  %s"):format(rule.number, rule.title, rule.docs) or
     "  The test could not run; check the adapter and the logs.")
+  if rule then
+    manual.point_from(rule.docs)
+  end
   for _, line in ipairs(result.timeline) do
     print("  " .. line)
   end

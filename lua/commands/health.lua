@@ -174,7 +174,9 @@ local function show(health, ignored)
   if first and first.remedy then
     facts[#facts + 1] = { "next", ("%s: %s"):format(first.code, first.remedy) }
   end
-  if first then
+  if first and output.is_for_terminal() then
+    facts[#facts + 1] = { "see", "veena help " .. first.code }
+  elseif first then
     facts[#facts + 1] = { "see", "docs/operations/troubleshooting.md#" .. first.code }
   end
   if health.without then

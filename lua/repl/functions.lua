@@ -146,6 +146,10 @@ local function help_of(what, ...)
     print(tostring(what))
     return
   end
+  if type(what) == "string" and what:find("^docs/") then
+    help.print({ what })
+    return
+  end
   local words = {}
   for word in table.concat({ is_function and what.shown or tostring(what), ... }, " "):gmatch("[^%s.]+") do
     table.insert(words, word)

@@ -28,6 +28,10 @@ extern const size_t embedded_bytecode_count;
 extern const struct embedded_file embedded_modules[];
 extern const size_t embedded_module_count;
 
+/* The users' pages of docs/, for `veena help`. Only that program links them. */
+extern const struct embedded_file embedded_manual[];
+extern const size_t embedded_manual_count;
+
 static inline int embedded_compare(const void *name, const void *file)
 {
 	return strcmp(name, ((const struct embedded_file *)file)->name);

@@ -2,6 +2,7 @@
 -- An argument NAME=PATH embeds a file under another name.
 -- With --bytecode as the first argument, it writes the table `embedded_bytecode` instead: each Lua file, compiled.
 -- With --modules, it writes `embedded_modules`: the same, under the chunk names that the policy sandbox would give.
+-- With --manual, it writes `embedded_manual`: the files as they are.
 -- One string literal for each line of input keeps the output readable in a debugger and in a diff.
 
 local function literal(line)
@@ -17,13 +18,15 @@ local function module_chunk(path, text)
 	return ("@%s.%s"):format(path:match("^policies/([^/]+)/(.+)%.lua$"))
 end
 
-local COMPILED_TABLES = {
+local DEFAULT_TABLE = { name = "embedded_files", count = "embedded_file_count" }
+local TABLES = {
 	["--bytecode"] = { name = "embedded_bytecode", count = "embedded_bytecode_count",
 		chunk = function(path) return "@" .. path end },
 	["--modules"] = { name = "embedded_modules", count = "embedded_module_count", chunk = module_chunk },
+	["--manual"] = { name = "embedded_manual", count = "embedded_manual_count" },
 }
-local compiled = COMPILED_TABLES[arg[1]]
-if compiled then table.remove(arg, 1) end
+local target = TABLES[arg[1]] or DEFAULT_TABLE
+if target ~= DEFAULT_TABLE then table.remove(arg, 1) end
 
 local names, paths = {}, {}
 for i = 1, #arg do
@@ -40,14 +43,14 @@ local files = {}
 for _, name in ipairs(names) do
 	local file <close> = assert(io.open(paths[name], "rb"))
 	local bytes = assert(file:read("a"))
-	local chunk = compiled and compiled.chunk(name, bytes)
+	local chunk = target.chunk and target.chunk(name, bytes)
 	if chunk then bytes = string.dump(assert(load(bytes, chunk, "t"))) end
-	if chunk or not compiled then table.insert(files, { name, bytes }) end
+	if chunk or not target.chunk then table.insert(files, { name, bytes }) end
 end
 
-put("const size_t %s = %d;", compiled and compiled.count or "embedded_file_count", #files)
+put("const size_t %s = %d;", target.count, #files)
 put("")
-put("const struct embedded_file %s[] = {", compiled and compiled.name or "embedded_files")
+put("const struct embedded_file %s[] = {", target.name)
 for _, file in ipairs(files) do
 	local name, bytes = table.unpack(file)
 	put("\t{ %s,", literal(name))

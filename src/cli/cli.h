@@ -13,7 +13,7 @@
  *   veena.directory  the files and policy modules in a directory   directory.c
  *   veena.replace  write several files, or none       replace.c
  *   veena.offline  work on the files of a node that does not run   offline.c, import.c, export.c, backup.c
- *   veena.codes, veena.topic_options, veena.version   main.c
+ *   veena.codes, veena.pages, veena.topic_options, veena.version   main.c
  *
  * Everything else (options, verbs, tables, messages) is Lua, embedded in the binary. This Lua is the operator's own and
  * has the whole standard library.   Thread: main.

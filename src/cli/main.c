@@ -115,6 +115,17 @@ static int open_codes(lua_State *L)
 	return 1;
 }
 
+/* require "veena.pages" maps the path of each page of the manual, such as "docs/install.md", to its Markdown. */
+static int open_pages(lua_State *L)
+{
+	lua_createtable(L, 0, (int)embedded_manual_count);
+	for (size_t i = 0; i < embedded_manual_count; i++) {
+		lua_pushlstring(L, embedded_manual[i].data, embedded_manual[i].len);
+		lua_setfield(L, -2, embedded_manual[i].name);
+	}
+	return 1;
+}
+
 /* require "veena.topic_options" is TOPIC_OPTION_MAP: a list of {name, default, help}. */
 static void set_option_value(lua_State *L, const struct topic_option_info *info, const char *key, int64_t value)
 {
@@ -180,6 +191,7 @@ static int run_main(lua_State *L)
 	preload(L, "veena.program", open_program);
 	preload(L, "veena.spec", luaopen_veena_spec);
 	preload(L, "veena.codes", open_codes);
+	preload(L, "veena.pages", open_pages);
 	preload(L, "veena.topic_options", open_topic_options);
 
 	const struct embedded_file *f = find_embedded("lua/main.lua");

@@ -55,6 +55,69 @@ describe("the manual", function()
 		assert.equal(select(2, alerts:gsub("alert: ", "")), select(2, alerts:gsub("runbook: ", "")))
 	end)
 
+	it("explains every reason and code in `veena help`, also from a copied program", function()
+		local dir = output_of("mktemp -d"):gsub("\n", "")
+		finally(function() os.execute("rm -r " .. dir) end)
+		local script = ("%s/tests/docs/explained.lua"):format(os.getenv("PWD"))
+		assert.equal("", output_of(("cp %s %s && cd %s && ./veena run %s %s 2>&1"):format(VEENA, dir, dir, script,
+			os.getenv("PWD"))))
+		local function help(topic) return output_of(("cd %s && ./veena help %s 2>&1; echo exit $?"):format(dir, topic)) end
+
+		local no_quorum = help("no_quorum")
+		assert.matches("^no_quorum: a health reason %(critical%)\n\nThis server cannot reach a majority", no_quorum)
+		assert.matches("What to do: Start the other servers.*<docs/operations/recovery.md#recover%-from.*exit 0", no_quorum)
+		assert.not_matches("has not responded", no_quorum)
+		assert.matches("health reason.*HTTP 409.*belongs to another cluster.*recovery status", help("other_cluster"))
+		assert.matches("^## Undo a delete\n", help("docs/operations/recovery.md#undo-a-delete"))
+		assert.matches("^# The veena manual.*<docs/install.md>", help("docs"))
+		assert.matches("has no section #gone\nexit 2", help("docs/install.md#gone"))
+		assert.matches("no page docs/gone.md.*exit 2", help("docs/gone.md"))
+		assert.matches("unknown command.*did you mean no_quorum%?\nexit 2", help("no_qorum"))
+		assert.matches("did you mean topics.*exit 2", help("topcs"))
+		assert.matches("^veena health %[options%]", help("health"))
+		assert.matches("^STATUS", help("codes"))
+		assert.equal(no_quorum, output_of(("cd %s && ./veena -e 'help\"no_quorum\"'; echo exit $?"):format(dir)))
+	end)
+
+	harness.case("is named by `veena health` and by errors, in a form that a person can follow", { nodes = 1 }, function(c)
+		c:leader():post("/v1/topics", { name = "t", stateless = true }, 201)
+		local function run(words, wrapper)
+			local command = ("%s --url 127.0.0.1:%d %s"):format(VEENA, c:leader().http_port, words)
+			return output_of((wrapper or "%s"):format(command) .. " </dev/null 2>&1; true")
+		end
+		local ON_TERMINAL = "NO_COLOR=1 script -qec '%s' /dev/null"
+		harness.eventually(60000, "the reason", function()
+			return run("health"):find("\nsee +docs/operations/troubleshooting.md#unplaced\n")
+		end)
+		assert.matches("\nsee +veena help unplaced", run("health", ON_TERMINAL))
+
+		local driver = c.dir .. "/driver.lua"
+		assert(assert(io.open(driver, "w")):write("return 1")):close()
+		assert.matches("see docs/brokers/driver.md\n$", run("agent " .. driver))
+		assert.matches("\n`veena help docs/brokers/driver.md` shows", run("agent " .. driver, ON_TERMINAL))
+	end)
+
+	it("has every page and anchor that a release names in its messages #extended", function()
+		local pattern = "docs/[a-zA-Z/_-]+[.]md(#[a-z_0-9-]+)?"
+		local grep = "git grep -hE '" .. pattern .. "' %s -- src lua policies contrib ':!*.md'"
+		local lines = output_of(grep:format(""))
+		for commit in read("tests/releases.txt"):gmatch("\n[%d.]+ (%x+)") do
+			-- Users see the comments of an older release only beside its own manual.
+			lines = lines .. output_of(grep:format(commit) .. [[ | grep -vE '^\s*(--|//|/?\*|#)' || true]])
+			for rule in output_of(("git show %s:docs/reference/protocol.md 2>&1 || true"):format(commit))
+				:gmatch("\n### (%d+%. [^\n]+)") do -- `veena conformance` prints these.
+				lines = lines .. ("docs/reference/protocol.md#%s\n"):format(rule:lower():gsub("[^%w _-]", ""):gsub(" ", "-"))
+			end
+		end
+		local links = { ["docs/reference/workers.md#leave"] = true, ["docs/reference/workers.md#heartbeat"] = true }
+		for link in lines:gmatch("docs/[%a/_-]+%.md#?[%l%d_-]*") do links[link:gsub("#$", "")] = true end
+		assert(links["docs/agent.md"] and links["docs/operations/recovery.md#undo-a-delete"], "the releases were not read")
+		for link in pairs(links) do
+			if link ~= "docs/agent.md" then assert.same({}, page.broken_links("README.md", ("[a](%s)"):format(link))) end
+			if not link:find("^docs/contributing/") then output_of(("%s help '%s'"):format(VEENA, link)) end
+		end
+	end)
+
 	it("has no broken links", function()
 		assert.same({ "gone.md", "cli.md#gone", "#gone" },
 			page.broken_links("docs/operations/cli.md",

@@ -1,0 +1,160 @@
+-- `veena help CODE` and `veena help docs/PAGE`, which print from the copy of the manual in this program.
+
+local error_codes = require "veena.codes"
+local markdown = require "veena.manual.markdown"
+local pages = require "veena.pages"
+local term = require "veena.term"
+local terminal = require "veena.terminal"
+
+local CONTENTS = "docs/README.md"
+local TROUBLESHOOTING = "docs/operations/troubleshooting.md"
+local HEALTH = "docs/reference/health.md"
+local REASON_ROW = "\n| %[`([%w_]+)`%][^|]*| (%l+) |"
+
+-- Messages of release 0.2.0 name this page.
+local MOVED = { ["docs/agent.md"] = "docs/brokers/driver.md" }
+
+local manual = {}
+
+---@class manual.Entry one meaning of a code. `other_cluster`, for example, is both a health reason and an error code.
+---@field title string
+---@field path string the page that its links start from
+---@field blocks manual.Block[]
+
+---@param texts string[]
+---@return manual.Block[]
+local function paragraphs(texts)
+  return markdown.parse(table.concat(texts, "\n\n") .. "\n")
+end
+
+---@param code string
+---@return manual.Entry?
+local function health_reason(code)
+  for reason, severity in pages[HEALTH]:gmatch(REASON_ROW) do
+    if reason == code then
+      local blocks = markdown.section(markdown.parse(pages[TROUBLESHOOTING]), code)
+      table.remove(blocks, 1)
+      return { title = ("a health reason (%s)"):format(severity), path = TROUBLESHOOTING, blocks = blocks }
+    end
+  end
+end
+
+---@param code string
+---@return manual.Entry?
+local function stop_check(code)
+  local texts = markdown.rows(pages[HEALTH], code)
+  if texts[1] then
+    table.insert(texts, "See [Can a member be stopped?](#can-a-member-be-stopped)")
+    return { title = "a finding of `veena health --without`", path = HEALTH, blocks = paragraphs(texts) }
+  end
+end
+
+---@param code string
+---@return manual.Entry?
+local function error_code(code)
+  local texts = {}
+  for _, each in ipairs(error_codes) do
+    if each.code == code then
+      table.insert(texts, ("HTTP %d: %s."):format(each.status, each.meaning))
+    end
+  end
+  local is_from_server = texts[1] ~= nil
+  for _, advice in ipairs(markdown.rows(pages[TROUBLESHOOTING], code)) do
+    table.insert(texts, advice)
+  end
+  if is_from_server then
+    table.insert(texts, "See [Errors and retries](../reference/http-api.md#errors-and-retries).")
+  end
+  if texts[1] then
+    return { title = "an error code", path = TROUBLESHOOTING, blocks = paragraphs(texts) }
+  end
+end
+
+---@param code string
+---@return boolean is_known
+local function print_code(code)
+  local is_known = false
+  for _, find in ipairs{ health_reason, stop_check, error_code } do
+    local entry = find(code)
+    if entry then
+      if is_known then
+        print()
+      end
+      print(("%s: %s\n"):format(code, entry.title))
+      markdown.print(entry.path, entry.blocks)
+      is_known = true
+    end
+  end
+  return is_known
+end
+
+---@param link string such as "docs/install.md" or "docs/install.md#anchor"
+---@return boolean is_found
+---@return string? problem
+local function print_page(link)
+  local path, anchor = link:match("^([^#]*)#?(.*)$")
+  path = MOVED[path] or path
+  if not pages[path] then
+    return false, ("the manual has no page %s; `veena help docs` lists the pages"):format(path)
+  end
+  local blocks = markdown.parse(pages[path])
+  if anchor ~= "" then
+    blocks = markdown.section(blocks, anchor)
+  end
+  if not blocks[1] then
+    return false, ("%s has no section #%s"):format(path, anchor)
+  end
+  markdown.print(path, blocks)
+  return true
+end
+
+---Prints a page or a section by its path, or the explanation of a code.
+---@param topic string
+---@return boolean is_found
+---@return string? problem set if `topic` is a path
+function manual.print(topic)
+  if topic == "docs" or topic == "docs/" then
+    return print_page(CONTENTS)
+  elseif topic:find("^docs/") then
+    return print_page(topic)
+  end
+  return print_code(topic)
+end
+
+---Returns the health reasons and error codes that have several words. No command has such a name.
+---@return string[]
+function manual.codes()
+  local codes = {}
+  local is_listed = {}
+  local function add(code)
+    if code:find("_") and not is_listed[code] then
+      is_listed[code] = true
+      table.insert(codes, code)
+    end
+  end
+  for reason in pages[HEALTH]:gmatch(REASON_ROW) do
+    add(reason)
+  end
+  for _, each in ipairs(error_codes) do
+    add(each.code)
+  end
+  return codes
+end
+
+---On a terminal, names the command that explains a message, if that names a page or its code has advice.
+---The messages themselves keep their paths, because programs read them and servers send some of them.
+---@param message string
+---@param code string?
+function manual.point_from(message, code)
+  if not term.is_terminal("stderr") then
+    return
+  end
+  local link = message:match("%f[%w/]docs/[%w/_-]+%.md#?[%w_-]*")
+  if link then
+    terminal.complain(("`veena help %s` shows that text."):format(link))
+  elseif code and markdown.rows(pages[TROUBLESHOOTING], code)[1] then
+    terminal.complain(("`veena help %s` says what to do."):format(code))
+  end
+end
+
+return manual

@@ -197,6 +197,12 @@ export function legend(nodes, metric) {
       item("member-tile info", "i", "gets no new partitions"),
       nodes.some((node) => node.load === undefined) && item("member-tile plain", "?", "no report"));
   }
+  /** @param {[string, {symbol: string, text: string}][]} states */
+  const items = (states) => states.map(([state, { symbol, text }]) => symbol && item(`cell ${state}`, symbol, text));
+  if (nodes.every(isWorker)) {
+    return h("p", { class: "legend" }, item("cell in_sync leads", "", "shard"),
+      items(Object.entries(REPLICA_STATES).filter(([state]) => state !== "behind")));
+  }
   return h("p", { class: "legend" }, item("cell in_sync leads", "", "leader"), item("cell in_sync", "", "follower"),
-    Object.entries(REPLICA_STATES).map(([state, { symbol, text }]) => symbol && item(`cell ${state}`, symbol, text)));
+    items(Object.entries(REPLICA_STATES)));
 }

@@ -126,6 +126,16 @@ local function summarize_shards(text)
 	return table.concat(rows, "\n")
 end
 
+-- A reader runs `veena` on a terminal, where it prints other tables than into a pipe, and may ask questions.
+local function on_terminal(line)
+	if not line:find("^veena ") or line:find("&") then return line end
+	return "NO_COLOR=1 TERM=xterm SHELL=/bin/sh script -qec " .. terminal.quote("stty cols 120; " .. line)
+		.. " /dev/null </dev/null"
+end
+
+-- Returns what stays on the screen, without the lines of progress that were erased.
+local function as_seen(output) return (output:gsub("[^\n]*\27%[K", ""):gsub("\27%[[%d;]*m", ""):gsub("\r", "")) end
+
 describe("the commands in", function()
 	harness.case("README.md work without a warning", { nodes = 1, start = false, alone = true }, function(c)
 		open_terminal(c, DEFAULT_ADDRESSES)
@@ -136,11 +146,11 @@ describe("the commands in", function()
 		assert(#steps > 10 and #steps < 20, "the tour has " .. #steps .. " commands")
 		for _, step in ipairs(steps) do
 			local line = translate(c, step.command):gsub("& (%l+=%$!)$", "& export %1")
-			local command = ("cd %s\n%s\n(exit $?)\ncd %s"):format(directory, line, c.dir)
+			local command = ("cd %s\n%s\n(exit $?)\ncd %s"):format(directory, on_terminal(line), c.dir)
 			local shown, code, output = summarize_shards(table.concat(step.prints, "\n")), nil, nil
 			harness.eventually(30000, line, function()
 				code, output = execute(c, command)
-				return shown == "" or shown == summarize_shards(output), output
+				return shown == "" or shown == summarize_shards(as_seen(output)), output
 			end)
 			assert(code == 0 and not output:find("warning"), ("%s: %s"):format(line, output))
 			directory = step.command:match("cd (%S+)$") or directory
@@ -219,6 +229,28 @@ describe("the commands in", function()
 			end
 		end
 		assert(#steps > 15, "commands were skipped")
+	end)
+
+	harness.case("the HTTP API's guide work", { nodes = 1, auth = "secret", tls = true }, function(c)
+		c:leader()
+		open_terminal(c, ("VEENA_URL=https://127.0.0.1:%d VEENA_CACERT=%s VEENA_USER=admin VEENA_PASSWORD=secret")
+			:format(c.nodes[1].http_port, c.cacert))
+		local _ <close> = setmetatable({}, { __close = function() execute(c, "kill $worker $watch") end })
+		local steps = page.steps("docs/http-api.md")
+		assert(#steps > 15, "commands were skipped")
+		for _, step in ipairs(steps) do
+			step.command = step.command:gsub("& (%l+=%$!)$", "& export %1")
+			if step.command:find("routes$") or step.command:find("routes%.log") and step.prints[1] then
+				harness.eventually(30000, step.command, function()
+					local _, output = execute(c, step.command)
+					local function masked(text) return page.normalize(text:gsub("w1%-%x+", "w1")) end
+					return masked(table.concat(step.prints, "\n")) == masked(output), output
+				end)
+			else
+				run(c, step)
+			end
+		end
+		assert.equal(read("contrib/openapi.yaml"), read(c.dir .. "/openapi.yaml"))
 	end)
 
 	harness.case("narad.md work", { nodes = 1 }, function(c)

@@ -19,12 +19,14 @@ JOBS_DEBS := postgresql python3-psycopg
 DEPLOY_BENCH_DEBS := python3-celery python3-rq redis-server lua-socket
 # `make compat`
 COMPAT_DEBS := python3-eventlet python3-gevent
+# `make site`
+SITE_DEBS := mkdocs
 # `make check`
 CHECK_DEBS := git tmux lua-check strace systemd procps iproute2 zsh $(REDIS_DEBS) $(GO_DEBS) python3-pip \
 	python3-setuptools python3-wheel lmdb-utils
 # `make check-extended` and `make faults`, in addition
 EXTENDED_DEBS = valgrind chromium chromium-driver fonts-dejavu-core clang-format clang-tidy shellcheck spin \
-	python3-yaml nginx-light haproxy go-staticcheck flake8 mypy python3-psycopg $(JOURNEY_DEBS) $(COMPAT_DEBS)
+	python3-yaml nginx-light haproxy go-staticcheck flake8 mypy python3-psycopg $(JOURNEY_DEBS) $(COMPAT_DEBS) $(SITE_DEBS)
 # `make lint` and `make faults`, in addition
 ANALYZER_DEBS := cppcheck
 FUZZ_DEBS := clang libclang-rt-dev libcmocka-dev

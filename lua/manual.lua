@@ -88,7 +88,7 @@ local function print_code(code)
   return is_known
 end
 
----@param link string such as "docs/install.md" or "docs/install.md#anchor"
+---@param link string a path from the root of the repository, with an optional anchor
 ---@return boolean is_found
 ---@return string? problem
 local function print_page(link)

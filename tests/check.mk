@@ -36,7 +36,7 @@ FULL_ONLY_SPECS := $(call cluster_specs,runbook replay_incidents)
 
 # These take long, or need an older release, a proxy, a browser, a sanitizer or a tool that Debian lacks.
 EXTENDED_SPECS := $(call cluster_specs,chaos dashboard dashboard_queue editor leases map old_clients old_policies \
-	openapi proxy redis_versions threads) $(patsubst %,tests/compat/%_spec.lua,interfaces plans python_programs slow)
+	openapi proxy redis_versions site threads) $(patsubst %,tests/compat/%_spec.lua,interfaces plans python_programs slow)
 CHECK_SPECS := $(filter-out $(FULL_ONLY_SPECS) $(EXTENDED_SPECS),$(CLUSTER_SPECS))
 # In the other specs, such cases and the long ones have the tag `extended`.
 TAGGED_SPECS := $(shell grep -l '#extended' $(CHECK_SPECS))

@@ -52,7 +52,8 @@ lint-js-types:
 PYTHON ?= /usr/bin/python3
 PYTHON_FILES = $(filter contrib/workers/%.py contrib/python/veena/%.py contrib/python/example.py,$(FILES))
 lint-python:
-	$(Q)$(PYTHON) -m flake8 --max-line-length 120 $(PYTHON_FILES) tests/workers/rq_jobs.py $(wildcard tests/connections/*.py)
+	$(Q)$(PYTHON) -m flake8 --max-line-length 120 $(PYTHON_FILES) tests/workers/rq_jobs.py $(wildcard tests/connections/*.py) \
+		$(wildcard contrib/site/*.py)
 	$(Q)$(PYTHON) -m flake8 --max-line-length 120 --extend-ignore E402 tests/compat/python # Patching precedes imports.
 	$(Q)$(PYTHON) -m mypy --strict --no-error-summary --cache-dir $(B)/lint/mypy $(PYTHON_FILES)
 

@@ -1,0 +1,171 @@
+// Searches the manual's sections in the browser. It is a classic script, since a page from the disk cannot load modules.
+
+/** @typedef {{url: string, page: string, title: string, text: string}} Section */
+
+const ROOT = new URL(".", /** @type {HTMLScriptElement} */ (document.currentScript).src);
+const RESULTS_MAX = 30;
+const EXCERPT_LENGTH = 200;
+const TYPICAL_SECTION_LENGTH = 1200;
+const STOP_WORDS = new Set("a an and are can do does how i in is it my of on the to what when why with".split(" "));
+
+const input = /** @type {HTMLInputElement} */ (document.getElementById("query"));
+const results = /** @type {HTMLElement} */ (document.getElementById("results"));
+
+/** @type {Promise<Section[]> | undefined} */
+let sectionsLoaded;
+
+/** The index is as large as the manual, so only a reader who searches loads it. */
+function loadSections() {
+  sectionsLoaded ??= new Promise((resolve) => {
+    const script = document.createElement("script");
+    script.src = new URL("search-index.js", ROOT).href;
+    script.onload = () => resolve(Reflect.get(window, "SECTIONS"));
+    document.head.append(script);
+  });
+  return sectionsLoaded;
+}
+
+/**
+ * Returns a regular expression's source for each word. A plain word matches without its ending, so "restore" finds
+ * "restoring". A name such as min_in_sync stays whole, and also finds the option --min-in-sync.
+ * @param {string} query
+ */
+function patternsOf(query) {
+  const words = query.toLowerCase().match(/[a-z0-9]+(?:[_-][a-z0-9]+)*/g) ?? [];
+  const significant = words.filter((word) => !STOP_WORDS.has(word));
+  return (significant.length ? significant : words).map((word) => {
+    const stem = word.replace(/^([a-z]{4,}?)(ing|ed|es|e|s)$/, "$1");
+    return `(?<![a-z0-9])${stem.replace(/[_-]/g, "[_-]")}[a-z]*`;
+  });
+}
+
+/**
+ * Returns the matching sections, best first. Rare words count most (BM25), and a word in a heading counts extra.
+ * @param {Section[]} sections @param {string} query
+ */
+function search(sections, query) {
+  const patterns = patternsOf(query);
+  const found = sections.map((section) => ({ section, score: 0, words: 0 }));
+  for (const pattern of patterns) {
+    const word = new RegExp(pattern, "gi");
+    const counts = sections.map(({ page, title, text }) =>
+      [page, title, text].map((field) => field.match(word)?.length ?? 0));
+    const rarity = Math.log(1 + sections.length / (1 + counts.filter(([, title, text]) => title || text).length));
+    counts.forEach(([inPage, inTitle, inText], i) => {
+      const damping = 0.6 + 0.6 * sections[i].text.length / TYPICAL_SECTION_LENGTH;
+      const score = 2 * inText / (inText + damping) + 1.5 * Math.sign(inTitle) + Math.sign(inPage);
+      found[i].score += rarity * score;
+      found[i].words += Math.sign(score);
+    });
+  }
+  const phrase = patterns.join(".{1,5}");
+  const [hasPhrase, isPhrase] = [new RegExp(phrase, "i"), new RegExp(`^${phrase}$`, "i")];
+  const matches = found.filter((each) => each.words > 0);
+  for (const each of matches) {
+    const { url, title, text } = each.section;
+    each.score *= each.words / patterns.length;
+    if (title.includes("_") && isPhrase.test(title)) each.score *= 1.5;
+    if (hasPhrase.test(`${title} ${text}`)) each.score *= 1.3;
+    if (url.startsWith("reference/")) each.score *= 0.85;
+    if (url.startsWith("contributing/")) each.score *= 0.5;
+  }
+  return matches.sort((a, b) => b.score - a.score).map((each) => each.section);
+}
+
+/** @param {string} tag @param {(Node | string)[]} children */
+function element(tag, ...children) {
+  const node = document.createElement(tag);
+  node.append(...children);
+  return node;
+}
+
+/** @param {string} text @param {string[]} patterns */
+function marked(text, patterns) {
+  return text.split(new RegExp(`(${patterns.join("|")})`, "i")).map((part, i) => i % 2 ? element("mark", part) : part);
+}
+
+/** Returns the passage that has most of the words. @param {string} text @param {string[]} patterns */
+function excerpt(text, patterns) {
+  const words = patterns.map((pattern) => new RegExp(pattern, "i"));
+  let best = { start: 0, count: 0 };
+  for (const match of text.matchAll(new RegExp(patterns.join("|"), "gi"))) {
+    const start = text.lastIndexOf(" ", Number(match.index) - EXCERPT_LENGTH / 4) + 1;
+    const count = words.filter((word) => word.test(text.slice(start, start + EXCERPT_LENGTH))).length;
+    if (count > best.count) best = { start, count };
+  }
+  const end = text.indexOf(" ", best.start + EXCERPT_LENGTH);
+  return (best.start ? "… " : "") + (end < 0 ? text.slice(best.start) : text.slice(best.start, end) + " …");
+}
+
+/** @param {Section} section @param {string} query */
+function resultLink(section, query) {
+  const patterns = patternsOf(query);
+  const url = new URL(section.url, ROOT);
+  url.searchParams.set("q", query);
+  const link = element("a", element("strong", section.title), section.page === section.title ? "" : section.page,
+    element("p", ...marked(excerpt(section.text, patterns), patterns)));
+  link.setAttribute("href", url.href);
+  return link;
+}
+
+async function showResults() {
+  const sections = await loadSections();
+  const query = input.value.trim();
+  const links = search(sections, query).slice(0, RESULTS_MAX).map((section) => resultLink(section, query));
+  results.replaceChildren(...links.length ? links : [element("p", `Nothing in the manual matches “${query}”.`)]);
+  results.hidden = query === "";
+  results.scrollTop = 0;
+}
+
+/** Marks the words in the section that a result has led to, and shows the first, which may be far down a table. */
+function markSection() {
+  const patterns = patternsOf(new URLSearchParams(location.search).get("q") ?? "");
+  const heading = document.getElementById(location.hash.slice(1));
+  if (!patterns.length || !heading) return;
+  for (let block = heading.nextElementSibling; block && !/^H\d/.test(block.tagName); block = block.nextElementSibling) {
+    for (const parent of [block, ...block.querySelectorAll("*")]) {
+      for (const node of [...parent.childNodes]) {
+        if (node instanceof Text) node.replaceWith(...marked(node.data, patterns));
+      }
+    }
+  }
+  const first = document.querySelector("article mark");
+  const isTitle = new RegExp(patterns.join("|"), "i").test(heading.textContent ?? "");
+  if (first && !isTitle && first.getBoundingClientRect().top - heading.getBoundingClientRect().top > innerHeight / 2) {
+    first.scrollIntoView({ block: "center" });
+  }
+}
+
+/** @param {KeyboardEvent} event */
+function onKey(event) {
+  const stops = [input, ...results.querySelectorAll("a")];
+  const position = stops.findIndex((stop) => stop === document.activeElement);
+  if (event.key === "/" && position !== 0) {
+    input.focus();
+    input.select();
+  } else if (results.hidden || position < 0) {
+    return;
+  } else if (event.key === "Escape") {
+    input.blur();
+    results.hidden = true;
+  } else if (event.key === "ArrowDown") {
+    stops[position + 1]?.focus();
+  } else if (event.key === "ArrowUp") {
+    stops[position - 1]?.focus();
+  } else if (event.key === "Enter" && position === 0) {
+    stops[1]?.click();
+  } else {
+    return;
+  }
+  event.preventDefault();
+}
+
+input.addEventListener("input", showResults);
+input.addEventListener("focus", showResults);
+document.addEventListener("keydown", onKey);
+document.addEventListener("click", (event) => {
+  if (event.target !== input) results.hidden = true;
+});
+// The browser scrolls to the anchor while the page loads, which would undo an earlier scroll.
+window.addEventListener("load", () => setTimeout(markSection));
+document.querySelector("#pages [aria-current]")?.scrollIntoView({ block: "nearest" });

@@ -91,8 +91,27 @@ function page.normalize(output)
 	return (output:gsub(("%x"):rep(16), "0"):gsub("%d[%d.:-]*", "#"):gsub("[ -]+", " "):gsub("%s+$", ""))
 end
 
+-- An indented block is code if it follows a blank line. Within a list, the first four spaces only continue the item.
 local function without_code_blocks(text)
-	return (("\n" .. text):gsub("\n```.-\n```", ""):gsub("\n    [^\n]*", ""))
+	local prose = {}
+	local in_list = false
+	local may_start_code = true
+	for line in ("\n" .. text):gsub("\n```.-\n```", ""):gmatch("\n([^\n]*)") do
+		local indent = #line:match("^ *")
+		if in_list then indent = indent - 4 end
+		if line == "" then
+			may_start_code = true
+		elseif indent < 4 or not may_start_code then
+			if line:find("^[-*] ") or line:find("^%d+%. ") then
+				in_list = true
+			elseif may_start_code and line:find("^%S") then
+				in_list = false
+			end
+			may_start_code = false
+			table.insert(prose, "\n" .. line)
+		end
+	end
+	return table.concat(prose)
 end
 
 local function has_anchor(text, anchor)

@@ -122,6 +122,9 @@ describe("the manual", function()
 		assert.same({ "gone.md", "cli.md#gone", "#gone" },
 			page.broken_links("docs/operations/cli.md",
 				"[a](gone.md) [b](cli.md#gone) [c](#gone) [d](#dump-and-load) [e](../../src)"))
+		assert.same({ "continued.md", "nested.md", "paragraph.md" }, page.broken_links("docs/README.md",
+			"- item\n    [a](continued.md)\n    - [b](nested.md)\n\n    [c](paragraph.md)\n\n        [d](code.md)\n\n" ..
+			"Text\n\n    [e](code.md)\n    - [f](code.md)\n"))
 		for path in markdown_files() do assert.same({}, page.broken_links(path, read(path)), path) end
 	end)
 

@@ -33,7 +33,7 @@ def draw(lines):
             style = "response" if message[2] == "--" else "request"
             rows.append(cell(f"message {direction} {style}", row, sorted(ends), message[4]))
         elif re.fullmatch(r"loop .*|par|and|end", line):
-            rows.append(cell("frame", row, (1, -1), "in parallel" if line == "par" else line))
+            rows.append(cell("frame", row, (1, 2 * len(lifelines) + 1), "in parallel" if line == "par" else line))
         else:
             raise ValueError(line)
     for middle in lifelines.values():

@@ -35,8 +35,32 @@ function patternsOf(query) {
   const significant = words.filter((word) => !STOP_WORDS.has(word));
   return (significant.length ? significant : words).map((word) => {
     const stem = word.replace(/^([a-z]{4,}?)(ing|ed|es|e|s)$/, "$1");
-    return `(?<![a-z0-9])${stem.replace(/[_-]/g, "[_-]")}[a-z]*`;
+    // "add" must find "adding", but not "address".
+    const ending = stem.length > 3 ? "[a-z]*" : "[a-z]{0,3}(?![a-z])";
+    return `(?<![a-z0-9])${stem.replace(/[_-]/g, "[_-]")}${ending}`;
   });
+}
+
+/**
+ * Returns a function that gives the factor by which a section as a whole suits the query.
+ * @param {string} query @param {string[]} patterns
+ */
+function boosts(query, patterns) {
+  const anyWord = new RegExp(patterns.join("|"), "gi");
+  const phrase = new RegExp(patterns.join(".{1,5}"), "i");
+  const tableRow = new RegExp(`(?<![_-])${patterns[0]} ·`, "i");
+  const isName = patterns.length === 1 && /[_-]/.test(query);
+  return (/** @type {Section} */ { url, title, text }) => {
+    const otherWords = title.toLowerCase().replace(anyWord, "").split(" ").filter((word) => word && !STOP_WORDS.has(word));
+    let boost = 1;
+    // A heading of one plain word, such as "Restore", usually belongs to a special case.
+    if (otherWords.length === 0 && (isName || title.includes(" "))) boost *= 2;
+    if (isName && tableRow.test(text)) boost *= 1.6;
+    if (phrase.test(`${title} ${text}`)) boost *= 1.3;
+    if (url.startsWith("reference/")) boost *= 0.85;
+    if (/^(contributing|benchmarks)/.test(url)) boost *= 0.5;
+    return boost;
+  };
 }
 
 /**
@@ -58,17 +82,9 @@ function search(sections, query) {
       found[i].words += Math.sign(score);
     });
   }
-  const phrase = patterns.join(".{1,5}");
-  const [hasPhrase, isPhrase] = [new RegExp(phrase, "i"), new RegExp(`^${phrase}$`, "i")];
+  const boostOf = boosts(query, patterns);
   const matches = found.filter((each) => each.words > 0);
-  for (const each of matches) {
-    const { url, title, text } = each.section;
-    each.score *= each.words / patterns.length;
-    if (title.includes("_") && isPhrase.test(title)) each.score *= 1.5;
-    if (hasPhrase.test(`${title} ${text}`)) each.score *= 1.3;
-    if (url.startsWith("reference/")) each.score *= 0.85;
-    if (url.startsWith("contributing/")) each.score *= 0.5;
-  }
+  for (const each of matches) each.score *= boostOf(each.section) * each.words / patterns.length;
   return matches.sort((a, b) => b.score - a.score).map((each) => each.section);
 }
 

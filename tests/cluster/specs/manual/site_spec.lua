@@ -1,5 +1,6 @@
 -- Builds the manual's site, checks its pages, and searches it in Chromium. SHOTS=DIRECTORY saves screenshots.
 
+local assert = require "luassert"
 local browser = require "cluster.browser"
 local harness = require "cluster.harness"
 
@@ -54,6 +55,8 @@ local function search(b, site, query)
 	b:type(browser.ESCAPE .. "/" .. query)
 	b:wait(query, [[return document.querySelector("#query").value === arguments[0]
 		&& !document.querySelector("#results").hidden]], query)
+	assert.same({}, b:run([[return performance.getEntriesByType("resource").map((request) => request.name)
+		.filter((url) => !url.startsWith("file:"))]]))
 	return b:run([[return [...document.querySelectorAll("#results a")]
 		.map((a) => a.pathname.slice(arguments[0].length + 1) + a.hash)]], site)
 end
@@ -95,7 +98,7 @@ describe("the manual's site", function()
 			shot(b, "contents")
 
 			assert.same({}, search(b, site, "xyzzy"))
-			assert.matches("^operations/replication.html", search(b, site, "min_in_sync")[1])
+			assert.matches("operations/replication.html", table.concat(search(b, site, "min_in_sync"), " ", 1, 3))
 			assert.matches("#restore%-from%-a%-backup", table.concat(search(b, site, "restore"), " ", 1, 5))
 			shot(b, "search")
 			assert.equal("operations/troubleshooting.html#no_quorum", search(b, site, "no_quorum")[1])

@@ -115,7 +115,7 @@ enum field_flag {
 	FIELD_NULLABLE = 1 << 3,    /* JSON in: null is allowed and reads as absent (opt_*: noted) */
 	FIELD_NULL_VALUES = 1 << 4, /* STR_MAP, JSON in: null values are allowed */
 	FIELD_SECRET = 1 << 5,      /* left out of what is written with RECORD_PUBLIC */
-	FIELD_ADDED = 1 << 7,       /* a trailing field of a peer message that older releases do not send */
+	FIELD_ADDED = 1 << 7,       /* a trailing field that older releases do not send or store */
 };
 
 struct record_type;
@@ -223,6 +223,8 @@ MUST_CHECK int record_read_mp(const struct record_type *t, const void *bytes, si
 MUST_CHECK int record_read_mp_extensible(const struct record_type *t, const void *bytes, size_t len, struct arena *a,
                                          void *out, struct err *e);
 struct record_type record_without_added(const struct record_type *t);
+/* The same, but it keeps the added fields up to the last one that `rec` has. */
+struct record_type record_trim_added(const struct record_type *t, const void *rec);
 
 /* Deep copy: everything `dst` points to lives in the arena. */
 void record_copy(const struct record_type *t, const void *src, void *dst, struct arena *a);

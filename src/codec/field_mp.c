@@ -255,6 +255,18 @@ struct record_type record_without_added(const struct record_type *t)
 	return original;
 }
 
+struct record_type record_trim_added(const struct record_type *t, const void *rec)
+{
+	struct record_type trimmed = *t;
+	while (trimmed.count > 0) {
+		const struct field *last = &t->fields[trimmed.count - 1];
+		if (!(last->flags & FIELD_ADDED) || !field_is_absent(last, field_at(rec, last)))
+			break;
+		trimmed.count--;
+	}
+	return trimmed;
+}
+
 static void read_fields(struct in *in, const struct record_type *t, void *out)
 {
 	size_t count = t->count;

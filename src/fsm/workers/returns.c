@@ -43,7 +43,7 @@ static const struct field former_fields[] = {
 	FIELD(U64, former_owner, left_ms, "left_ms", 0),
 	FIELD(U64, former_owner, registration, "registration", 0),
 	FIELD(U64, former_owner, heard_index, "heard_index", 0),
-	FIELD(U32, former_owner, departure, "departure", FIELD_OMITEMPTY),
+	FIELD(U32, former_owner, departure, "departure", FIELD_OMITEMPTY | FIELD_ADDED),
 };
 static const struct record_type former_type = RECORD_TYPE("former owner", former_owner, former_fields);
 

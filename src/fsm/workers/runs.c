@@ -20,7 +20,7 @@ static const struct field run_fields[] = {
 	FIELD(BOOL, fsm_run, is_stalled, "stalled", 0),
 	FIELD(U64, fsm_run, confirmed_move, "confirmed_move", 0),
 	FIELD(U64, fsm_run, confirmed_ms, "confirmed_ms", 0),
-	FIELD(BOOL, fsm_run, is_checking, "checking", FIELD_OMITEMPTY),
+	FIELD(BOOL, fsm_run, is_checking, "checking", FIELD_OMITEMPTY | FIELD_ADDED),
 };
 static const struct record_type run_type = RECORD_TYPE("run", fsm_run, run_fields);
 

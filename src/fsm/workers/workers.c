@@ -49,7 +49,7 @@ int worker_row_get(struct store_txn *txn, struct str key, const struct record_ty
 	struct err e;
 	int rc = store_get(txn, STORE_X_STATE, key, &row);
 	if (rc == 0)
-		rc = record_read_mp(type, row.p, row.len, &unused, out, &e);
+		rc = record_read_mp_extensible(type, row.p, row.len, &unused, out, &e);
 	arena_fini(&unused);
 	return rc;
 }
@@ -57,7 +57,8 @@ int worker_row_get(struct store_txn *txn, struct str key, const struct record_ty
 int worker_row_put(struct apply *a, struct str key, const struct record_type *type, const void *record)
 {
 	buf_clear(&a->value);
-	record_write_mp(type, record, &(struct mp_writer){ &a->value });
+	const struct record_type layout = record_trim_added(type, record);
+	record_write_mp(&layout, record, &(struct mp_writer){ &a->value });
 	return fsm_put(a, STORE_X_STATE, key, (struct str){ (const char *)a->value.data, a->value.len }, 0);
 }
 

@@ -13,7 +13,9 @@ fsm_command_fn fsm_worker_status, fsm_worker_spare, fsm_workers_timeout;
 
 /* workers.c */
 
-/* Read and write a row of x_state as MessagePack. Strings point into the row, and the record must have no lists. */
+/* Read and write a row of x_state as MessagePack. Strings point into the row, and the record must have no lists.
+ * A field that a released row lacks needs FIELD_ADDED. While it is empty, the row keeps its released bytes, on which
+ * the digests of a mixed cluster depend. */
 MUST_CHECK int worker_row_get(struct store_txn *txn, struct str key, const struct record_type *type, void *out);
 MUST_CHECK int worker_row_put(struct apply *a, struct str key, const struct record_type *type, const void *record);
 /* Empty unless the member is a worker. */

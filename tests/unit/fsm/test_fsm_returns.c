@@ -1,5 +1,7 @@
 /* A shard that has failed remembers its worker only if the cause was shared, and is sent back at most once. */
+#include "fsm/fsm_internal.h"
 #include "fsm/workers/returns.h"
+#include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 #include "tests/support/recovery_rig.h"
 
@@ -207,6 +209,29 @@ static void test_one_shard_that_fails_elsewhere_shows_nothing(void **state)
 	assert_true(former_is(r, ""));
 }
 
+/* A row is a MessagePack array, whose first byte has its length. */
+static unsigned count_fields(struct rig *r, const char *kind)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct str row;
+	assert_int_equal(store_get(rig_read(r), STORE_X_STATE, key_held(key, str_of(kind), S("jobs"), 0), &row), 0);
+	return (uint8_t)row.p[0] & 0x0f;
+}
+
+/* Otherwise a server would disagree with the digest of 0.6.0, and could not read the rows that it has written. */
+static void test_rows_without_the_new_fields_keep_the_layout_of_format_6(void **state)
+{
+	struct rig *r = begin(state);
+	report_state(r, "w1", "starting");
+	assert_int_equal(count_fields(r, "shard_run"), 8);
+	assert_int_equal(fsm_get_run(rig_read(r), S("jobs"), 0).state, SHARD_STARTING);
+
+	const struct cmd_worker_report leaving = { S("w1"), S(SESSION), .leaving = true };
+	assert_int_equal(rig_do(r, CMD_WORKER_REPORT, &leaving), 0);
+	release(r, "w1", "");
+	assert_int_equal(count_fields(r, "shard_former"), 5);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -220,6 +245,7 @@ int main(void)
 		CASE(test_a_move_in_the_midst_of_an_outage_keeps_the_first_worker),
 		CASE(test_two_shards_that_fail_elsewhere_show_a_shared_outage),
 		CASE(test_one_shard_that_fails_elsewhere_shows_nothing),
+		CASE(test_rows_without_the_new_fields_keep_the_layout_of_format_6),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

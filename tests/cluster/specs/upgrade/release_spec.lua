@@ -333,4 +333,23 @@ describe("F26: a cluster of the earlier release #extended", function()
 			c:settle()
 		end
 	end)
+
+	if release.format < 6 then return end -- Former owners came with format 6.
+
+	harness.case("stores the states and former owners of shards as this one does", {
+		start = false, steady = true, flags = { "--own-partitions", "off" },
+	}, function(c)
+		local _, n2, n3 = table.unpack(c.nodes)
+		n2.program, n3.program = release.veenad, release.veenad
+		c:start()
+		local fleet = Fleet.build(c, { timeouts = false, topics = { { name = "jobs", stateless = true, partitions = 2 } } })
+		local first = fleet:add_worker({ "jobs" }, nil, { name = "w1", addr = "127.0.0.1:8000", reports_states = true })
+		fleet:wait("even", 2)
+		first:report("running") -- A shard with a port keeps its row while it runs.
+		c:settle()
+		fleet:add_worker({ "jobs" }, nil, { name = "w2" })
+		fleet:retire(first)
+		fleet:wait("even", 2)
+		c:settle()
+	end)
 end)

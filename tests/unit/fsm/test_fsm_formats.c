@@ -7,14 +7,13 @@
 #include "fsm/policies/policies.h"
 #include "fsm/settings.h"
 
-/* Applies a release's recording (tests/fixtures/record_entries.c), and appends its entries to `all`. */
-static void replay(struct rig *r, const char *version, struct buf *all)
+/* Applies a release's recording (tests/fixtures/recording.h), appends its entries to `all`, and marks their types. */
+static void replay(struct rig *r, const char *version, const char *name, struct buf *all, bool applied[UINT8_MAX + 1])
 {
 	static uint8_t bytes[1 << 16];
-	bool applied[UINT8_MAX + 1] = { false };
 	char command[128];
 	uint8_t head[12];
-	snprintf(command, sizeof(command), "gzip -dc tests/fixtures/%s/entries.gz", version);
+	snprintf(command, sizeof(command), "gzip -dc tests/fixtures/%s/%s.gz", version, name);
 	FILE *in = popen(command, "r");
 	assert_non_null(in);
 	while (fread(head, sizeof(head), 1, in) == 1) {
@@ -33,6 +32,11 @@ static void replay(struct rig *r, const char *version, struct buf *all)
 		buf_put(all, bytes, e.len);
 	}
 	assert_int_equal(pclose(in), 0);
+	assert_true(r->index > 1000);
+}
+
+static void expect_every_type(struct rig *r, const char *version, const bool applied[UINT8_MAX + 1])
+{
 	if (fsm_formats[fsm_format_of_type(fsm_applied_type(r->f))].last_type != fsm_applied_type(r->f))
 		fail_msg("the format of %s has gained an entry type; add a new format instead", version);
 	for (unsigned type = 1; type <= fsm_applied_type(r->f); type++)
@@ -81,11 +85,20 @@ static void test_released_entry_types_are_frozen(void **state)
 	assert_non_null(releases);
 	while (fgets(line, sizeof(line), releases)) {
 		struct buf recorded = { 0 };
+		bool applied[UINT8_MAX + 1] = { false };
 		if (sscanf(line, "%31[0-9.]", version) != 1)
 			continue;
-		replay(*state, version, &recorded);
+		replay(*state, version, "entries", &recorded, applied);
+		expect_every_type(*state, version, applied);
 		expect_no_new_names(*state, &recorded);
 		rig_migrate(*state);
+		if (applied[CMD_MIGRATE_6]) {
+			rig_drop(*state);
+			rig_make(*state);
+			replay(*state, version, "workers", &recorded, applied);
+			rig_migrate(*state);
+			rig_check(*state);
+		}
 		buf_fini(&recorded);
 		rig_drop(*state);
 		rig_make(*state);

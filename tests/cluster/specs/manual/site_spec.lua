@@ -71,8 +71,12 @@ describe("the manual's site", function()
 	end
 
 	harness.case("builds strictly, and can be searched from the disk", { nodes = 1, start = false }, function(c)
-		local site = output_of("realpath " .. c.dir):gsub("\n", "/site")
-		output_of("MAKEFLAGS= make site-build SITE=" .. site)
+		local dir = output_of("realpath " .. c.dir):gsub("\n", "")
+		local site = dir .. "/site"
+		-- MkDocs empties its directory, and SITE is a common name in a user's environment.
+		output_of(("mkdir %s/own && echo mine >%s/own/notes"):format(dir, dir))
+		output_of(("MAKEFLAGS= SITE=%s/own make site-build B=%s"):format(dir, dir))
+		assert.equal("mine\n", harness.read(dir .. "/own/notes"))
 
 		local files, faults = read_site(site), {}
 		for path, text in pairs(files) do

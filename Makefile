@@ -174,8 +174,8 @@ $(B)/gen/bytecode.c: src/base/embed.lua $(COMPILED) $(B)/gen/embed.list
 POLICY_MODULES := $(filter-out %/init.lua,$(filter policies/engine/%.lua policies/rules/%.lua,$(FILES)))
 $(B)/gen/modules.c: src/base/embed.lua $(POLICY_MODULES) $(B)/gen/embed.list
 	$(Q)$(LUA) src/base/embed.lua --modules $(POLICY_MODULES) >$@
-# The users' pages, for `veena help`.
-MANUAL := $(sort $(shell find docs -name contributing -prune -o -name '*.md' -print))
+# The users' pages, for `veena help`. Naming the contents page makes a tree without docs/ fail to build.
+MANUAL := $(sort docs/README.md $(shell find docs -name contributing -prune -o -type f -name '[!.]*.md' -print))
 $(B)/gen/manual.c: src/base/embed.lua $(MANUAL) $(B)/gen/manual.list
 	$(Q)$(LUA) src/base/embed.lua --manual $(MANUAL) >$@
 # Both files are empty without CodeMirror. Installed files have old dates, so only a comparison detects a change.

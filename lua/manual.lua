@@ -94,7 +94,9 @@ end
 local function print_page(link)
   local path, anchor = link:match("^([^#]*)#?(.*)$")
   path = MOVED[path] or path
-  if not pages[path] then
+  if path:find("^docs/contributing/") then
+    return false, "the contributors' pages are not in this command; read them in the source or on the site"
+  elseif not pages[path] then
     return false, ("the manual has no page %s; `veena help docs` lists the pages"):format(path)
   end
   local blocks = markdown.parse(pages[path])
@@ -149,8 +151,8 @@ function manual.point_from(message, code)
   if not term.is_terminal("stderr") then
     return
   end
-  local link = message:match("%f[%w/]docs/[%w/_-]+%.md#?[%w_-]*")
-  if link then
+  local link, path = message:match("%f[%w/]((docs/[%w/_-]+%.md)#?[%w_-]*)")
+  if pages[MOVED[path] or path] then -- The path may also be a file of the user's.
     terminal.complain(("`veena help %s` shows that text."):format(link))
   elseif code and markdown.rows(pages[TROUBLESHOOTING], code)[1] then
     terminal.complain(("`veena help %s` says what to do."):format(code))

@@ -43,10 +43,10 @@ static int write_file(const char *path, int flags, const struct change *change)
 }
 
 /* A rename would destroy a link or a device such as /dev/stdout, overrule a file's write protection, and take a file
- * from its owner or from its other hard links. It also needs a writable directory. */
+ * from its owner, its group or its other hard links. It also needs a writable directory. */
 static bool may_rename_over(const char *path, const char *dir, const struct stat *old)
 {
-	if (!S_ISREG(old->st_mode) || old->st_nlink > 1 || old->st_uid != geteuid())
+	if (!S_ISREG(old->st_mode) || old->st_nlink > 1 || old->st_uid != geteuid() || old->st_gid != getegid())
 		return false;
 	return access(path, W_OK) == 0 && access(dir, W_OK) == 0;
 }

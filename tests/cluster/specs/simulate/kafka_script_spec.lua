@@ -196,6 +196,17 @@ describe("the folder of a plan for Kafka", function()
 		sh:ok(SIMULATE .. "--drain 1 --out plan && test -s twin && test -s b/run.sh")
 	end)
 
+	local keeps_group = "keeps the group of a file"
+	if os.execute('f=$(mktemp); chgrp 1234 "$f" 2>/dev/null; status=$?; rm "$f"; exit $status') then
+		case(keeps_group, function(sh)
+			prepare(sh)
+			sh:ok(": >plan && chgrp 1234 plan && " .. SIMULATE .. "--drain 1 --out plan")
+			assert.equal("1234\n", sh:ok("test -s plan && stat -c %g plan"))
+		end)
+	else
+		pending(keeps_group .. ": this user cannot change a file's group")
+	end
+
 	local name = "writes to a file that is a mount point, as in a container"
 	if not os.execute("unshare --map-root-user --mount true 2>/dev/null") then
 		return pending(name .. ": this user cannot make a mount namespace")

@@ -228,7 +228,7 @@ local function list_needs(plan, queue, m)
   for _, least_bytes in ipairs{ average_bytes, 1 } do
     ---@type fun(p: engine.Partition): engine.Need?
     local function find_need(p)
-      if is_full(plan, m) and (p.stats.bytes or 0) >= least_bytes then
+      if (p.stats.bytes or 0) >= least_bytes and is_full(plan, m) then
         return needs.new(p, m, plan.cause, reason)
       end
       return nil
@@ -238,10 +238,8 @@ local function list_needs(plan, queue, m)
     end
     needs.each_in_list(plan, queue, { key = m, kind = "full_disk", each = each, find_need = find_need }, function(p)
       local need = find_need(p)
-      if need then
-        drafts.add(plan, queue, need)
-      end
-      return not is_full(plan, m)
+      local is_blocked = need and drafts.add(plan, queue, need)
+      return not (is_blocked or is_full(plan, m))
     end)
   end
   if is_full(plan, m) then

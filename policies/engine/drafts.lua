@@ -96,9 +96,14 @@ local function list_targets(plan, members, need)
   local costly = {} -- by site, the pool in which the site has been ruled out
   local targets = {}
   local obstacle
+  local is_holder = {}
+  local holders = p.members
+  for i = 1, #holders do
+    is_holder[holders[i]] = true
+  end
   for i = 1, #members do
     local m = members[i]
-    if costly[m.site] ~= m.pool and (m.eligible or need.awaited) and not model.holds(p, m)
+    if not is_holder[m] and costly[m.site] ~= m.pool and (m.eligible or need.awaited)
       and not (m.stalled_from and avoids_stall(need, m)) then
       charge(account, 250)
       local order = -1.0 -- how the member compares with the targets so far

@@ -30,6 +30,7 @@ local drafts = {}
 
 local CHOICES <const> = 12 -- equally good targets to compare for each replica
 local BESIDE <const> = 1e6 -- the score of a target that holds the partition's parent or child
+local SKEW <const> = 2     -- With one more replica, this difference in a topic is one that the survey may report.
 
 local charge = budget.charge
 
@@ -134,6 +135,20 @@ local function list_targets(plan, members, need)
   return targets, obstacle or obstacles.NO_TARGET
 end
 
+---Consecutive needs often belong to one topic, and a member that has far fewer replicas than the others would get them
+---all. The goal `topics` would then need an exchange for each. So this returns the emptiest target that has far fewer
+---replicas of the topic than `best`, or else `best`. `scores` has the `topic_fill` of those that may be chosen.
+---@type fun(targets: engine.Member[], scores: number[], best: engine.Member, score: number): engine.Member
+local function avoid_skew(targets, scores, best, score)
+  local most = math.min(score - SKEW / best.weight, score / 2)
+  for i, m in ipairs(targets) do
+    if scores[i] and scores[i] <= most then
+      return m
+    end
+  end
+  return best
+end
+
 ---Chooses the target that has the fewest replicas of the topic, unless that is fuller than the emptiest one. Returns
 ---nil if all are silent.
 ---@type fun(plan: engine.Plan, need: engine.Need, targets: engine.Member[]): engine.Draft?
@@ -165,6 +180,10 @@ local function choose_target(plan, need, targets)
   end
   if not best then
     return nil
+  end
+  -- With loads, a fuller target would cost about as many moves for the load as it saves.
+  if plan.is_large and p.load == 0 and best_score > least and not need.cause.is_urgent then
+    best = avoid_skew(targets, scores, best, best_score)
   end
   local choices = {}
   local all_choices = {}

@@ -34,10 +34,10 @@ local function find_spare_load(plan, from, to)
 end
 
 ---Returns the load that a move may carry without using any spare load, because it only brings the two members closer.
----A plan that only fills some members needs such moves, because it makes no exchanges to narrow the gap afterwards.
+---The goal for the load stops at half of its tolerance, so a new member gets the rest of its share from these moves.
 ---@type fun(plan: engine.Plan, from: engine.Member, to: engine.Member): number
 local function find_surplus_load(plan, from, to)
-  if not plan.fills or from.site ~= to.site then
+  if from.site ~= to.site then
     return 0
   end
   local close = plan.pool_of[to.pool].mean * plan.options.tolerance / 10

@@ -183,10 +183,11 @@ describe("a plan for Kafka", function()
 		sh:write("topics", kafka_files.describe(rows))
 		sh:write("sizes", kafka_files.log_dirs(rows))
 		sh:write("brokers", kafka_files.list_brokers(kafka_files.brokers(33, 3)))
-		local output = sh:ok("veena simulate --json --from topics --members brokers --sizes sizes "
-			.. "--fill 31 --fill 32 --fill 33")
-		local bytes = json.decode(output).after.bytes
-		assert(bytes.spread <= 0.03 * bytes.mean, bytes.spread / bytes.mean)
+		for _, request in ipairs { "--fill 31 --fill 32 --fill 33", "" } do
+			local output = sh:ok("veena simulate --json --from topics --members brokers --sizes sizes " .. request)
+			local bytes = json.decode(output).after.bytes
+			assert(bytes.spread <= 0.03 * bytes.mean, ("%f with '%s'"):format(bytes.spread / bytes.mean, request))
+		end
 	end)
 
 	case("is incomplete while Kafka is reassigning", function(sh)

@@ -55,6 +55,21 @@ describe("the manual", function()
 		assert.equal(select(2, alerts:gsub("alert: ", "")), select(2, alerts:gsub("runbook: ", "")))
 	end)
 
+	it("lists every alert with its severity and its troubleshooting entry", function()
+		local guide = read("docs/operations/monitoring.md")
+		local defined, listed = {}, {}
+		local rule = 'alert: (%w+).-severity: (%l+).-runbook: "docs/operations/([^"]+)"'
+		for name, severity, runbook in read("contrib/alerts.yml"):gmatch(rule) do
+			defined[name] = severity
+			local row = assert(guide:match("\n| `" .. name .. "` |[^\n]*"), name .. " is missing from monitoring.md")
+			local link = runbook:find("{{", 1, true) and "(troubleshooting.md" or "(" .. runbook .. ")"
+			assert(row:find(link, 1, true), name .. " does not link to " .. runbook)
+		end
+		for name, severity in guide:gmatch("\n| `(Veena%w+)` | (%l+) |") do listed[name] = severity end
+		assert(defined.VeenaAlarm, "the alerts were not read")
+		assert.same(defined, listed)
+	end)
+
 	it("explains every reason and code in `veena help`, also from a copied program", function()
 		local dir = output_of("mktemp -d"):gsub("\n", "")
 		finally(function() os.execute("rm -r " .. dir) end)

@@ -14,8 +14,11 @@ return function(reasons)
 	for i, r in ipairs(reasons) do
 		rows[i] = ("| [`%s`](../operations/troubleshooting.md#%s) | %s | %s | %s |\n")
 			:format(r.code, r.code, r.severity, r.scope, r.alarm and "yes" or "no")
-		guide = replace(guide, ("(\n### %s\n[^*]*%%*%%*What to do:%%*%%* )[^\n]*"):format(r.code), r.remedy,
-			("%s needs one entry for %s"):format(GUIDE, r.code))
+		local entry = ("(\n### %s\n.-%%*%%*What to do:%%*%%* )[^\n]*"):format(r.code)
+		local problem = ("%s needs one entry for %s"):format(GUIDE, r.code)
+		-- An entry without a remedy would match up to that of the next one.
+		assert(not assert(guide:match(entry), problem):find("\n#", 2), problem)
+		guide = replace(guide, entry, r.remedy, problem)
 	end
 	local reference = replace(assert(io.open(REFERENCE)):read("a"), "(| Scope | Alarm |\n[|-]*\n).-\n\n",
 		table.concat(rows) .. "\n", REFERENCE .. " lacks its table")

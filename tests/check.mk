@@ -120,7 +120,7 @@ exit 900 go/plain $(MAKE) B=$(B) go-test-plain
 $(tools_line)
 $(call spec_line,900,short,--exclude-tags=extended)
 more $(JOBS)
-$(call cluster_lines,400,short,$(BUSY_SPECS),--exclude-tags=extended)
+$(call cluster_lines,800,short,$(BUSY_SPECS),--exclude-tags=extended)
 more $(WAITING_JOBS)
 $(call cluster_lines,400,short,$(call starting_with,$(LONG_SPECS),$(WAITING_SPECS)),--exclude-tags=extended)
 wait $(BUSY_JOBS)

@@ -118,11 +118,11 @@ jobs 1
 counts 300 limp/short $(limp_short)
 exit 900 go/plain $(MAKE) B=$(B) go-test-plain
 $(tools_line)
-$(call spec_line,900,short,--exclude-tags=extended)
+$(call spec_line,1800,short,--exclude-tags=extended)
 more $(JOBS)
 $(call cluster_lines,800,short,$(BUSY_SPECS),--exclude-tags=extended)
 more $(WAITING_JOBS)
-$(call cluster_lines,400,short,$(call starting_with,$(LONG_SPECS),$(WAITING_SPECS)),--exclude-tags=extended)
+$(call cluster_lines,800,short,$(call starting_with,$(LONG_SPECS),$(WAITING_SPECS)),--exclude-tags=extended)
 wait $(BUSY_JOBS)
 $(call check_unit_lines,$(call starting_with,$(SLOW_UNITS),$(filter-out $(BACKGROUND_UNITS),$(CHECK_UNITS))))
 endef

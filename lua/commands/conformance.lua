@@ -4,7 +4,6 @@ local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local files = require "veena.files"
 local json = require "veena.json"
-local manual = require "veena.manual"
 local output = require "veena.output"
 local term = require "veena.term"
 
@@ -95,7 +94,7 @@ local function show_failure(result)
   print(rule and ("  Rule %d: %s\n  %s"):format(rule.number, rule.title, rule.docs) or
     "  The test could not run; check the adapter and the logs.")
   if rule then
-    manual.point_from(rule.docs)
+    require("veena.manual").point_from(rule.docs) -- Not at the top: every script would load the whole manual.
   end
   for _, line in ipairs(result.timeline) do
     print("  " .. line)

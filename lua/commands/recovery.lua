@@ -11,6 +11,11 @@ local term = require "veena.term"
 local POLL_S, REHOLD_WAIT_S = 0.25, 30
 local RELEASE_WAIT_S = 10 -- The default of `failover_after_s`, after which a silent broker counts as down.
 
+-- A report does not show for certain whether a diverged log is a late broker's or a former leader's, so every step that
+-- offers to serve one ends with this.
+local FORMER_LEADER_WARNING = "Do not adopt the log of a former leader, which lacks what later leaders acknowledged. "
+  .. "To tell it from a late broker's log, see docs/operations/recovery.md#the-diverged-log-of-a-former-leader"
+
 local REASONS = {
   restore = "the state was restored, and no deletion is confirmed",
   load = "deletions of topic ids that this cluster never issued are not confirmed",
@@ -77,7 +82,7 @@ local function last_step(report)
     .. "save the logs at risk, then give them up with `veena recovery finish --accept-data-loss`"
   local choice = describe_choice(report)
   if choice then
-    return ("%s; or serve one instead, as with %s"):format(step, choice)
+    return ("%s; or serve a late broker's log instead, as with %s. %s"):format(step, choice, FORMER_LEADER_WARNING)
   end
   return step
 end
@@ -87,8 +92,8 @@ local function absent_member_step(report)
   for _, d in ipairs(report.differences) do
     if d.absent_member then
       return ("start %s, so that `veena recovery adopt` can serve the diverged log of %s/%d; if it is gone for good, "
-        .. "run `veena members lost %s --accept-data-loss`")
-        :format(d.absent_member, d.topic, d.partition, d.absent_member)
+        .. "run `veena members lost %s --accept-data-loss`. %s")
+        :format(d.absent_member, d.topic, d.partition, d.absent_member, FORMER_LEADER_WARNING)
     end
   end
 end

@@ -94,6 +94,16 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 	a->index = index;
 }
 
+/* A diverged log can be a former leader's, and to serve it would drop writes that later leaders have acknowledged. */
+static const char *advise_on_risk(const struct survey *s)
+{
+	if (s->counts[DIFFERENCE_DIVERGED] == 0)
+		return "adopt their data, or set accept_data_loss";
+	return "adopt a late broker's data, or save the logs and set accept_data_loss. Do not adopt the log of a "
+	       "former leader, which lacks what later leaders acknowledged. To tell it from a late broker's log, see "
+	       "docs/operations/recovery.md#the-diverged-log-of-a-former-leader";
+}
+
 /* Returns true if `a` holds a refusal. A server that has not reported counts too: a 0.1.0 broker beside it has no
  * session, so nothing shows whether one exists. */
 static bool refuse_unsafe(const struct recovery_write *w, raft_index index, struct svc_answer *a)
@@ -124,8 +134,8 @@ static bool refuse_unsafe(const struct recovery_write *w, raft_index index, stru
 	else if (guarded && ((s->at_risk && !SIM_FAULT("finish-ignores-risk")) || s->needed.count))
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "%" PRIu64 " log(s) hold records that were not adopted, and %" PRIu64
-		               " member(s) have not reported; adopt their data, or set accept_data_loss",
-		               s->at_risk, s->needed.count);
+		               " member(s) have not reported; %s",
+		               s->at_risk, s->needed.count, advise_on_risk(s));
 	else if (guarded && s->outdated)
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "%" PRIu64

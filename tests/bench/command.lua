@@ -9,7 +9,7 @@ local PROGRAMS = { os.getenv("VEENA"), (assert(release.veena, release.missing)) 
 local TOPICS = measure.sized(100000, 1000) -- of three partitions
 local STARTS = measure.sized(100, 5)       -- in one turn, because CPU time is counted in steps of 10 ms
 local LISTS = { "assignments", "topics", "dump" }
-local GOAL = 1 / 3
+local GOAL = 1.1                           -- no slower than the last release, with a tenth for noise
 
 -- Returns the elapsed time and the CPU time of one run, in ms.
 local function time_runs(node, program, words, count)

@@ -121,14 +121,22 @@ local function has_anchor(text, anchor)
 	return text:find(('<a id="%s">'):format(anchor), 1, true) ~= nil
 end
 
+-- Returns the file and the anchor that a relative link in the page `path` leads to. The anchor may be empty.
+function page.resolve(path, link)
+	local name, anchor = link:match("^([^#]*)#?(.*)$")
+	if name == "" then return path, anchor end
+	local file = path:gsub("[^/]+$", "") .. name:gsub("^%./", "")
+	local steps_up
+	repeat file, steps_up = file:gsub("[^/]*[^/.]/%.%./", "", 1) until steps_up == 0
+	return file, anchor
+end
+
 -- Returns the relative links in `text`, the contents of `path`, as { text, file, anchor }.
 local function links(path, text)
 	local list = {}
 	for link in without_code_blocks(text):gsub("`[^`\n]*`", ""):gmatch("%]%(([^)]+)%)") do
-		local name, anchor = link:match("^([^#]*)#?(.*)$")
-		local file, steps_up = name == "" and path or path:gsub("[^/]+$", "") .. name, 1
-		while steps_up > 0 do file, steps_up = file:gsub("[^/]*[^/.]/%.%./", "", 1) end
-		if not name:find("^https?://") then list[#list + 1] = { text = link, file = file, anchor = anchor } end
+		local file, anchor = page.resolve(path, link)
+		if not link:find("^https?://") then list[#list + 1] = { text = link, file = file, anchor = anchor } end
 	end
 	return list
 end

@@ -3,37 +3,24 @@
 local assert = require "luassert"
 local browser = require "cluster.browser"
 local harness = require "cluster.harness"
+local resolve = require("docs.page").resolve
+local run = require("cluster.release").run
 
 local SHOTS = os.getenv("SHOTS")
-
-local function output_of(command)
-	local pipe = assert(io.popen(command .. " 2>&1"))
-	local text = pipe:read("a")
-	assert(pipe:close(), command .. ": " .. text)
-	return text
-end
 
 -- Returns the contents of each file by its path.
 local function read_site(site)
 	local files = {}
-	for path in output_of("find " .. site .. " -type f"):gmatch("[^\n]+") do files[path] = harness.read(path) end
+	for path in run("find %s -type f", site):gmatch("[^\n]+") do files[path] = harness.read(path) end
 	return files
-end
-
-local function resolve(page, link)
-	if link == "" then return page end
-	local path = page:gsub("[^/]+$", "") .. link:gsub("^%./", "")
-	local steps_up
-	repeat path, steps_up = path:gsub("[^/]*[^/.]/%.%./", "", 1) until steps_up == 0
-	return path
 end
 
 -- Lists the links that lead nowhere, and whatever a page would load from another host.
 local function broken_links(files, page)
 	local broken = {}
 	for tag, url in files[page]:gmatch('<(%l+) [^<>]-%f[%l][hs]r[ec]f?="([^"]*)"') do
-		local link, anchor = url:match("^([^#]*)#?(.*)$")
-		local target = files[resolve(page, link)]
+		local path, anchor = resolve(page, url)
+		local target = files[path]
 		local is_found = target and (anchor == "" or target:find((' id="%s"'):format(anchor), 1, true))
 		if not is_found and not (tag == "a" and url:find("^https?://")) then table.insert(broken, url) end
 	end
@@ -71,11 +58,11 @@ describe("the manual's site", function()
 	end
 
 	harness.case("builds strictly, and can be searched from the disk", { nodes = 1, start = false }, function(c)
-		local dir = output_of("realpath " .. c.dir):gsub("\n", "")
+		local dir = run("realpath %s", c.dir):gsub("\n", "")
 		local site = dir .. "/site"
 		-- MkDocs empties its directory, and SITE is a common name in a user's environment.
-		output_of(("mkdir %s/own && echo mine >%s/own/notes"):format(dir, dir))
-		output_of(("MAKEFLAGS= SITE=%s/own make site-build B=%s"):format(dir, dir))
+		run("mkdir %s/own && echo mine >%s/own/notes", dir, dir)
+		run("MAKEFLAGS= SITE=%s/own make site-build B=%s", dir, dir)
 		assert.equal("mine\n", harness.read(dir .. "/own/notes"))
 
 		local files, faults = read_site(site), {}

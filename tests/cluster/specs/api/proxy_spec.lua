@@ -1,8 +1,10 @@
 -- curl, nginx and HAProxy with their default settings.
 local harness = require "cluster.harness"
+local run = require("cluster.release").run
 local stream = require "cluster.stream"
 local http = harness.http
 
+local VEENA = os.getenv("VEENA") or "build/veena"
 local ADMIN = harness.as("admin:secret-password")
 local SECURE = { nodes = 1, alone = true, auth = "secret-password",
 	flags = { "--trusted-proxies", "127.0.0.1", "--http-prefix", "/ops/veena", "--log-format", "json" } }
@@ -45,15 +47,30 @@ backend bare
   server n1 NODE check inter 500ms
 ]]
 
+-- The TLS settings of docs/operations/deployment.md.
+local NGINX_TLS = NGINX:gsub("listen .-\n  }", [[listen 127.0.0.1:PORT ssl;
+    ssl_certificate DIR/proxy.pem; ssl_certificate_key DIR/proxy.key;
+    location / {
+      proxy_pass https://NODE/;
+      proxy_ssl_verify on; proxy_ssl_trusted_certificate DIR/root.pem; proxy_ssl_name localhost;
+    }
+  }]])
+local HAPROXY_TLS = HAPROXY:gsub("PORT", "%0 ssl crt DIR/proxy-with-key.pem")
+	:gsub("NODE", "%0 ssl verify required ca-file DIR/root.pem")
+local HAPROXY_TCP = HAPROXY:gsub("mode http", "mode tcp")
+	:gsub("NODE", "%0 check-ssl verify required ca-file DIR/root.pem")
+
 local function start_proxy(c, command, config)
-	local port, path = harness.proc.free_ports(1)[1], c.dir .. "/proxy.conf"
+	local port = harness.proc.free_ports(1)[1]
+	local path = ("%s/proxy-%d.conf"):format(c.dir, port)
+	local log = ("%s/proxy-%d.log"):format(c.dir, port)
 	config = config:gsub("%u+", { DIR = c.dir, PORT = port, NODE = "127.0.0.1:" .. c.nodes[1].http_port })
 	assert(io.open(path, "w")):write(config):close()
-	c:spawn { "/bin/sh", "-c", ('PATH="$PATH:/usr/sbin" exec %s %s'):format(command, path), out = c.dir .. "/proxy.log" }
+	c:spawn { "/bin/sh", "-c", ('PATH="$PATH:/usr/sbin" exec %s %s'):format(command, path), out = log }
 	harness.eventually(5000, command .. " listens", function()
-		return http.connect(port), harness.read(c.dir .. "/proxy.log")
+		return http.connect(port), harness.read(log)
 	end):close()
-	return { http_port = port }
+	return { http_port = port, log = log }
 end
 
 -- Returns the status, the final path and the body.
@@ -115,12 +132,42 @@ describe("a reverse proxy", function()
 	harness.case("HAProxy passes health checks, watches and the client's address", SECURE, function(c)
 		local node, haproxy = c.nodes[1], start_proxy(c, "haproxy -db -f", HAPROXY)
 		harness.eventually(5000, "both health checks pass", function()
-			local log = harness.read(c.dir .. "/proxy.log")
+			local log = harness.read(haproxy.log)
 			return log:find("veena/n1 succeeded") and log:find("bare/n1 succeeded"), log
 		end)
 		watches_pass(node, haproxy, "")
 		assert.equal("127.0.0.2", audited_client(node, haproxy, "", "a", "127.0.0.2"))
 		assert.equal("127.0.0.3", audited_client(node, haproxy, "", "b", "127.0.0.3"))
+	end)
+
+	harness.case("terminates TLS or passes it through, for servers with certificates of an intermediate CA",
+		{ nodes = 1, auth = SECURE.auth, start = false }, function(c)
+		c:make_ca("root")
+		c:make_ca("public")
+		c:make_cert("public", "proxy", "DNS:localhost")
+		run("cd %s && cat proxy.pem proxy.key >proxy-with-key.pem && mkdir pki && openssl req -x509 -newkey ed25519 -noenc"
+			.. " -subj /CN=mid -CA root.pem -CAkey root.key -keyout pki/ca.key -out pki/ca.pem", c.dir)
+		run("%s init %s/pki 127.0.0.1 --san localhost && cd %s/pki && cat ca.pem >>n1/n1.pem", VEENA, c.dir, c.dir)
+		c.cacert = c.dir .. "/root.pem"
+		c.nodes[1].flags = { "--tls-cert", c.dir .. "/pki/n1/n1.pem", "--tls-key", c.dir .. "/pki/n1/n1.key",
+			table.unpack(c:tls_flags("pki/n1/n1", "root")) }
+		c:start()
+
+		local function assert_serves(proxy, ca)
+			harness.eventually(30000, "the command is served through the proxy", function()
+				return pcall(run, "%s --url https://localhost:%d --cacert %s/%s.pem --user admin --password-file %s topics",
+					VEENA, proxy.http_port, c.dir, ca, c.dir .. "/admin-password")
+			end)
+		end
+		assert_serves(start_proxy(c, "nginx -e stderr -c", NGINX_TLS), "public")
+		for ca, config in pairs { public = HAPROXY_TLS, root = HAPROXY_TCP } do
+			local haproxy = start_proxy(c, "haproxy -db -f", config)
+			harness.eventually(30000, "the health check passes", function()
+				local log = harness.read(haproxy.log)
+				return log:find("veena/n1 succeeded"), log
+			end)
+			assert_serves(haproxy, ca)
+		end
 	end)
 
 	harness.case("a node without a leader fails the health checks", { start = false }, function(c)

@@ -25,7 +25,7 @@ $(B)/broken-broker $(B)/connections-driver $(B)/limp: | $(B)/example-broker
 
 check-build check-extended-build $(if $(findstring conformance,$(or $(SPEC),conformance)),cluster): $(B)/example-broker \
 	$(B)/broken-broker
-chaos $(if $(strip $(foreach name,runbook docs disks machine,$(findstring $(name),$(SPEC)))),cluster): $(B)/example-broker
+chaos $(if $(strip $(foreach name,runbook docs disks machine console,$(findstring $(name),$(SPEC)))),cluster): $(B)/example-broker
 
 .PHONY: deps-go example-broker fleet fleet-clean demo-broker lint-go go-test go-test-plain bench-broker
 deps-go:

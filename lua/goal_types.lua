@@ -42,7 +42,7 @@ local GOALS = [[
 
 ---@class layout.Rebalance
 ---@field goals { name: string }[]
----@field repair_and_drain fun(self)
+---@field repair_and_drain fun(self, goals?: table[])
 ---@field move_forbidden fun(self, goal: table)
 ---@field improve fun(self, goal: table)
 ---@field finish fun(self): veena.Intent[], string

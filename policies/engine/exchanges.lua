@@ -13,6 +13,7 @@ local exchanges = {}
 
 ---@class engine.SumMeasure: engine.Measure
 ---@field tolerance number
+---@field summary engine.Summary
 ---@field value fun(p: engine.Partition): number
 ---@field threshold fun(): number the gap at which exchanges stop
 ---@field is_active fun(): boolean balancing has started

@@ -161,9 +161,20 @@ local function find_share(plan, pool)
   return fleet.mean(members, "leads"), is_restarting
 end
 
+---Where only moved partitions may change their leader, a large cluster's leaderships follow the replicas while those
+---still move. Otherwise a new member would lead all of its first topics, and the other members would search every
+---partition for the few that have moved. Returns the leaderships that a member may have for each replica, or nil.
+---@type fun(plan: engine.Plan, pool: engine.Pool): number?
+local function find_pace(plan, pool)
+  if plan.keeps_unmoved and plan.is_large and plan.slots.moving > 0 then
+    return fleet.mean(pool, "leads") / math.max(fleet.mean(pool, "replicas"), 1)
+  end
+  return nil
+end
+
 ---Returns the member that leads the most, and the one that would lead the fewest after a transfer to it.
----@type fun(plan: engine.Plan, pool: engine.Pool, is_stuck: table): engine.Member, engine.Member?
-local function find_extremes(plan, pool, is_stuck)
+---@type fun(plan: engine.Plan, pool: engine.Pool, is_stuck: table, pace: number?): engine.Member, engine.Member?
+local function find_extremes(plan, pool, is_stuck, pace)
   local start = 0
   if plan.is_large then
     start = clock.seed(plan)
@@ -175,13 +186,18 @@ local function find_extremes(plan, pool, is_stuck)
   local to
   for i = start, start + size - 1 do
     local m = pool[i % size + 1]
-    if m.leads / m.weight > most then
+    local leads = m.leads
+    local weight = m.weight
+    if leads / weight > most then
       from = m
-      most = m.leads / m.weight
+      most = leads / weight
     end
-    if (m.leads + 1) / m.weight < least and m.responsive and not (is_stuck[m] or m.standby or m.demoted) then
-      to = m
-      least = (m.leads + 1) / m.weight
+    local next_level = (leads + 1) / weight
+    if next_level < least and m.responsive and not (is_stuck[m] or m.standby or m.demoted) then
+      if not pace or leads + 1 <= pace * m.replicas then
+        to = m
+        least = next_level
+      end
     end
   end
   charge(plan.budget, 25 * size)
@@ -203,8 +219,9 @@ local function even_out(plan, state, pool)
   local share, is_restarting = find_share(plan, pool)
   local is_stuck = {}
   local is_even = true
+  local pace = find_pace(plan, pool)
   while search.is_open(plan) do
-    local from, to = find_extremes(plan, pool, is_stuck)
+    local from, to = find_extremes(plan, pool, is_stuck, pace)
     if not to or not fleet.narrows(from, to, "leads") then
       break
     elseif is_restarting and (to.leads + 1) / to.weight > share then

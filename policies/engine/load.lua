@@ -28,6 +28,7 @@ local CANDIDATES = 48 -- partitions of each member to combine for a further metr
 -- While the fleet is balancing, a noisy partition moves from this fraction of the least load that helps. One that was
 -- just too tiny would otherwise end the rest as soon as its average drifts up.
 local TINY_MARGIN <const> = 2 / 3
+local LIGHT <const> = 1 / 8 -- of the mean partition's load
 
 -- The goals that keep a margin against noise.
 local IS_LATER_BALANCE = { load = true, replicas = true, topics = true }
@@ -38,9 +39,10 @@ local charge = budget.charge
 ---@type fun(plan: engine.Plan, sum: engine.Sum, pool: engine.Pool): engine.SumMeasure
 local function new_measure(plan, sum, pool)
   local field = sum.field
+  local summary = sums.summarize(plan, sum, pool)
   return { ---@diagnostic disable-line: missing-fields
     field = field, scale = sum.scale, value = sum.value, is_secondary = sum.is_secondary,
-    tolerance = sums.summarize(plan, sum, pool).tolerance,
+    tolerance = summary.tolerance, summary = summary,
     describe = function(from, to)
       return ("%s has %.4g %s, %s has %.4g"):format(from.id, from[field], sum.metric, to.id, to[field])
     end,
@@ -59,6 +61,44 @@ local function list_members(pool, takes_part)
 end
 
 -- ---- replicas ----
+
+---Tries the partitions that leave the goal for the counts its best choices. That goal follows, and takes more replicas
+---from a member that still has too many. Light partitions are left to it, because a member that is to shed load through
+---them gives more than its share, and needs replicas back. And a partition should not take its member far below the
+---mean load, from where the member could give only empty ones.
+---@param plan engine.Plan
+---@param measure engine.SumMeasure
+---@param query engine.Query
+---@param least number the lowest load that helps
+---@param most number the highest
+---@return engine.Partition?
+local function pick_medium(plan, measure, query, least, most)
+  local from = query.from
+  local to = query.to
+  local holdings = model.holdings(plan, from)
+  local has_more = (from.singles + from.replicas) / from.weight > (to.singles + to.replicas) / to.weight
+  if not has_more or holdings.lacks_medium or query.looks then
+    return nil
+  end
+  local summary = measure.summary
+  local mean = summary.mean
+  if from.site == to.site then
+    mean = summary.site_means[to.site] or mean
+  end
+  local surplus = math.max(from.load - mean * from.size, 0) + summary.tolerance / 8 * from.size
+  local range = pick.new_range(math.max(least, LIGHT * plan.survey.mean), math.min(most, surplus))
+  if range.least >= range.most then
+    return nil
+  end
+  query.range = range
+  function query.fits(p) return pick.is_in_range(range, p.load) end
+  local p = pick.by_topic(plan, query)
+  if not p then
+    holdings.lacks_medium = true
+    holdings.rankings = nil -- They remember this failure, and would skip the wider search.
+  end
+  return p
+end
 
 ---The move must narrow the gap clearly, or noise in the reports would reverse it. Tiny partitions do not help. If a
 ---member has only tiny and huge ones, the range between them is kept, to save the same search for every receiver.
@@ -80,6 +120,12 @@ local function pick_by_load(plan, measure, query, margin)
     return nil
   elseif measure.spare and from.lightest > measure.spare(from, to) then
     return nil
+  end
+  if plan.is_large and not measure.is_secondary then
+    local p = pick_medium(plan, measure, query, least, most)
+    if p or query.gave_up then
+      return p
+    end
   end
   local range = pick.new_range(noisy_least, most)
   if not measure.is_secondary then

@@ -32,6 +32,7 @@ local model = {}
 ---@field is_weighed? boolean see model.weigh
 ---@field rankings? table<engine.Member, engine.TopicRanking> for pick.lua, by the receiving member
 ---@field size_gaps? table<string, engine.LoadRange> for load.lua, by the field of the sum
+---@field lacks_medium? boolean for load.lua: no partition of a medium load could move
 ---@field links? engine.Link[] for links.lua
 
 ---The numbers of a member's partitions in one topic.

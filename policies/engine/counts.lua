@@ -13,11 +13,13 @@ local outcome = require "engine.outcome"
 local pick = require "engine.pick"
 local search = require "engine.search"
 local slots = require "engine.slots"
+local survey = require "engine.survey"
 
 local counts = {}
 
 local SETTLE_S = 600 -- A partition that moved this recently is not moved again just to spread its topic.
 local WIDENING = 4   -- the factor between two bounds on the load
+local FOLLOWING = 3  -- moves for the load that may follow each move in flight, one for each replica
 local THIN = 8       -- slices from which a search of one is worth trying before that of a whole member
 
 -- ---- replicas ----
@@ -131,6 +133,10 @@ local function even_pool(plan, pool, field)
   if is_replicated and awaits_silent_member(plan, pool, mean) then
     limit = mean
   end
+  -- A member that is filled to its share now would exceed it once the load's remaining moves follow.
+  if pool.is_load_waiting and plan.slots.moving > 0 then
+    limit = mean - FOLLOWING * plan.slots.moving
+  end
   even.move(plan, pool, {
     field = field,
     scale = "weight",
@@ -149,6 +155,26 @@ local function even_pool(plan, pool, field)
   })
 end
 
+---Returns how many moves one member may need, from the members' distances to their share. Once the load is even, it
+---keeps a few members far from their share for good, so the mean distance counts instead of the largest.
+---@type fun(plan: engine.Plan): integer
+local function estimate_member_moves(plan)
+  local total = 0.0
+  local largest = 0.0
+  for _, pool in ipairs(plan.pools) do
+    local mean = fleet.mean(pool, "singles") + fleet.mean(pool, "replicas")
+    for _, m in ipairs(pool) do
+      local distance = math.abs(m.singles + m.replicas - mean * m.weight)
+      total = total + distance
+      largest = math.max(largest, distance)
+    end
+  end
+  if plan.load_limit then
+    return math.ceil(total / math.max(#plan.eligible, 1))
+  end
+  return math.ceil(largest)
+end
+
 ---Members hold their share of the unreplicated partitions, and of the replicas.
 ---@type fun(plan: engine.Plan, goal: engine.Goal)
 function counts.replicas(plan, goal)
@@ -159,11 +185,19 @@ function counts.replicas(plan, goal)
     return is_exchange or (to[counter] + 1) / to.weight <= from[counter] / from.weight
   end
   function goal.plan()
+    local slices = plan.slices
+    if plan.is_large then
+      -- Members with nearly even counts take turns, and reading all their partitions would allow only a few moves.
+      survey.thin_out(plan, estimate_member_moves(plan))
+    end
     for _, field in ipairs{ "singles", "replicas" } do
       search.renew(plan)
       for pool in search.rotate(plan, plan.pools) do
         even_pool(plan, pool, field)
       end
+    end
+    if plan.slices ~= slices then
+      survey.divide(plan, slices)
     end
   end
 end

@@ -24,6 +24,7 @@ local even = {}
 ---@field tolerance? number only a sum has one
 
 local PROBE = 20 -- partitions to examine for each random pair of members
+local SPARSE = 50 -- An ordered search that leaves more free slots than this for each move has met mostly blocked pairs.
 
 local charge = budget.charge
 
@@ -217,7 +218,7 @@ local function move_in_slice(plan, pool, measure)
       budget.refund(account, work)
     end
     if account.work <= budget.RESERVE then
-      if #plan.intents == planned then
+      if (#plan.intents - planned) * SPARSE < plan.slots.moves then
         probe(plan, measure, donors, receivers)
       end
       return false

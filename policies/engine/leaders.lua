@@ -227,6 +227,8 @@ local function even_out(plan, state, pool)
     elseif is_restarting and (to.leads + 1) / to.weight > share then
       outcome.wait(plan, "restarting_member")
       break
+    elseif pace and (to.leads + 1) / to.weight > share then
+      break
     end
     local chain, seen = find_chain(plan, state, to)
     if not chain and deserves_more_work(plan, state, to) then

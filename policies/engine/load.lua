@@ -93,11 +93,12 @@ local function pick_medium(plan, measure, query, least, most)
   query.range = range
   function query.fits(p) return pick.is_in_range(range, p.load) end
   local p = pick.by_topic(plan, query)
-  if not p then
-    holdings.lacks_medium = true
-    holdings.rankings = nil -- They remember this failure, and would skip the wider search.
+  if p and p ~= query.fallback then
+    return p
   end
-  return p
+  holdings.lacks_medium = true
+  holdings.rankings = nil -- They remember this failure, and would skip the wider search.
+  return nil
 end
 
 ---The move must narrow the gap clearly, or noise in the reports would reverse it. Tiny partitions do not help. If a
@@ -139,6 +140,9 @@ local function pick_by_load(plan, measure, query, margin)
     return fits and (value_of(p) >= least or measure.is_noisy(p))
   end
   local p = pick.by_topic(plan, query)
+  if plan.is_large and not p and query.obstacle == obstacles.IN_FLIGHT then
+    plan.pool_of[to.pool].is_load_waiting = true
+  end
   if not (any_fits or query.gave_up or query.is_repeated) and plan.budget.work > 0 then
     holdings.size_gaps = holdings.size_gaps or {}
     holdings.size_gaps[field] = range

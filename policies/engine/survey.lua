@@ -38,8 +38,10 @@ local survey = {}
 ---@field [integer] engine.Member
 ---@field mean number their load, divided by their size
 ---@field noise number a difference in bytes that is not worth a move
+---@field is_load_waiting? boolean a goal for a load could move more, once the moves in flight have finished
 
 local SLICE = 4000     -- partitions of one member to read at a time
+local READABLE = 32000 -- replicas that one allowance of work can read
 local SLOT_TOPICS = 16 -- topics in a slice for each move slot
 local NOISE = 0.001    -- of a disk
 
@@ -78,12 +80,27 @@ function survey.is_large(plan)
   return most * #members > SLICE, most
 end
 
+---Returns the most slices that leave a member enough topics to choose that many partitions from.
+---@type fun(plan: engine.Plan, most: integer, choices: integer): integer
+local function count_thin_slices(plan, most, choices)
+  return math.min(most, plan.cluster:overview().topics) // (SLOT_TOPICS * math.max(choices, 8))
+end
+
+---Makes the slices thinner if that is enough for `choices` moves from each member, unless a step can read all members.
+---@type fun(plan: engine.Plan, choices: integer)
+function survey.thin_out(plan, choices)
+  local _, most = survey.is_large(plan)
+  local slices = count_thin_slices(plan, most, choices)
+  if slices > plan.slices and most * #plan.members > READABLE then
+    survey.divide(plan, slices)
+  end
+end
+
 ---Chooses the number of slices. Few slots need few topics to choose from, so the slices are thinner then.
 ---@type fun(plan: engine.Plan, slot_count: integer)
 function survey.set_slices(plan, slot_count)
   local is_large, most = survey.is_large(plan)
-  local thin = math.min(most, plan.cluster:overview().topics) // (SLOT_TOPICS * math.max(slot_count, 8))
-  survey.divide(plan, math.max(most // SLICE + 1, thin))
+  survey.divide(plan, math.max(most // SLICE + 1, count_thin_slices(plan, most, slot_count)))
   plan.is_large = is_large
 end
 

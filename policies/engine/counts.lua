@@ -134,7 +134,7 @@ local function even_pool(plan, pool, field)
     limit = mean
   end
   -- A member that is filled to its share now would exceed it once the load's remaining moves follow.
-  if pool.is_load_waiting and plan.slots.moving > 0 then
+  if pool.is_load_waiting and is_replicated and plan.slots.moving > 0 then
     limit = mean - FOLLOWING * plan.slots.moving
   end
   even.move(plan, pool, {

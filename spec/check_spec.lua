@@ -117,6 +117,22 @@ describe("the checker", function()
     end)
   end
 
+  it("has the brokers report the metrics that a layout names", function()
+    local layout = veena.policy{ source = [[--!veena 2
+      return { params = { leader_metric = "in_rate" }, check = { metrics = { "heat" } },
+        goals = function() return {} end }]] }
+    local witness = veena.policy{ source = [[--!veena 2
+      return { plan = function(c)
+        local stats = c:assignments("t001")[1].stats or {}
+        if stats.bytes then
+          error(("in_rate: %s, heat: %s"):format(type(stats.in_rate), type(stats.heat)))
+        end
+        return {}
+      end }]] }
+    local r = veena.check({ layout = layout, rebalance = witness }, { properties = { "disks" }, clusters = 1 })
+    assert.matches("in_rate: number, heat: number", broken(r))
+  end)
+
   it("only warns about a policy that ignores disks, unless it is strict", function()
     local blind = veena.policy{ source = [[--!veena 2
       return { plan = function(c)

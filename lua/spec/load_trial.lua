@@ -20,11 +20,22 @@ local RESTING_MAX = 5 -- moves in an hour
 local HOURS = 3       -- that may have more, since a policy can wait for its time of day
 local RECENT = 20     -- plans in which to look for two goals that take turns
 
--- The numbers other than `bytes` that the policies' parameters name.
+local METRIC_PARAMS = { "metric", "extra_metrics", "leader_metric" }
+
+-- Lists the metrics other than `bytes` that any of the policies names, in a parameter or in `check.metrics`.
 local function list_metrics(policies)
-  local placement, rebalance, names = veena.params(policies.placement), veena.params(policies.rebalance), { "rate" }
-  local declared = (veena.fields(policies.rebalance).check or {}).metrics or {}
-  for _, text in pairs{ rebalance.metric, rebalance.extra_metrics, placement.leader_metric, table.unpack(declared) } do
+  local texts, names = {}, { "rate" }
+  for _, policy in pairs(policies) do
+    local params = veena.params(policy)
+    local declared = (veena.fields(policy).check or {}).metrics or {}
+    table.move(declared, 1, #declared, #texts + 1, texts)
+    for _, name in ipairs(METRIC_PARAMS) do
+      if params[name] then
+        table.insert(texts, params[name])
+      end
+    end
+  end
+  for _, text in ipairs(texts) do
     for name in tostring(text):gmatch("%l[%l%d_]*") do
       names[#names + 1] = name ~= "bytes" and name or nil
     end

@@ -468,6 +468,8 @@ describe("Redis agents", function()
 		case("one_replica_during_takeover")
 
 		-- Each flush of the primary takes two seconds, while a client writes. Returns once health names its agent.
+		-- Followers wait for their primary for two seconds too, so they can have it replaced as unreachable before its
+		-- slow writes have counted.
 		local function slow_down_primary(c)
 			local port, owner = redis.primary(c, "kv-0"), redis.row(c).owner_id
 			c:spawn { "strace", "-f", "-qq", "-o", "/dev/null", "-p", tostring(redis.pid(port)), "-e", "trace=fdatasync",
@@ -480,8 +482,10 @@ describe("Redis agents", function()
 			c:spawn { "redis-cli", "-p", tostring(port), "-r", "60", "INCR", "counter", out = "/dev/null",
 				env = { "REDISCLI_AUTH=" .. redis.PASSWORD } }
 			eventually(30000, "health names " .. owner, function()
-				local reason = datanodes.get(c, "/v1/health").reasons[1] or {}
-				return reason.code == "replica_stalled" and reason.message:find(owner), reason.message
+				for _, reason in ipairs(datanodes.get(c, "/v1/health").reasons) do
+					local is_verdict = reason.code == "replica_stalled" or reason.code == "recently_unreachable"
+					if is_verdict and reason.message:find(owner) then return true end
+				end
 			end)
 			return owner
 		end

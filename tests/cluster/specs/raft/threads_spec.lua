@@ -47,6 +47,7 @@ describe("threads", function()
 			watchers[i] = connect(i)
 			assert(watchers[i]:send(http.format("GET", "/v1/watch?initial=true", nil, c:with_credentials())))
 		end
+		local transfers = 0
 		for n = 1, WAVES do
 			local requests = wave(n)
 			for i, r in ipairs(requests) do
@@ -61,8 +62,13 @@ describe("threads", function()
 				if answer.headers.connection == "close" then conns[i] = connect(i) end
 			end
 			table.insert(conns, 1, table.remove(conns)) -- each thread gets a bit of everything
-			if n % 3 == 0 then c:leader():post("/v1/cluster/leader", {}) end
+			if n % 3 == 0 then
+				-- An empty table would be sent as a list. A transfer between slow nodes can time out.
+				local answer = c:leader():post("/v1/cluster/leader", "{}")
+				if answer.status == 200 then transfers = transfers + 1 end
+			end
 		end
+		assert(transfers > 0, "the leadership was never transferred")
 		for i, r in ipairs(wave(WAVES)) do assert(done[i], r[1] .. " " .. r[2] .. " never succeeded") end
 		c:settle()
 		for _, node in ipairs(c.nodes) do node:stop() end

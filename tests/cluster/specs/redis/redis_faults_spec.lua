@@ -482,10 +482,12 @@ describe("Redis agents", function()
 			c:spawn { "redis-cli", "-p", tostring(port), "-r", "60", "INCR", "counter", out = "/dev/null",
 				env = { "REDISCLI_AUTH=" .. redis.PASSWORD } }
 			eventually(30000, "health names " .. owner, function()
-				for _, reason in ipairs(datanodes.get(c, "/v1/health").reasons) do
-					local is_verdict = reason.code == "replica_stalled" or reason.code == "recently_unreachable"
+				local reasons = datanodes.get(c, "/v1/health").reasons
+				for i, reason in ipairs(reasons) do
+					local is_verdict = (i == 1 and reason.code == "replica_stalled") or reason.code == "recently_unreachable"
 					if is_verdict and reason.message:find(owner) then return true end
 				end
+				return false, reasons[1] and reasons[1].message
 			end)
 			return owner
 		end

@@ -1,6 +1,7 @@
 -- veena's side of the balance comparison, for `veena run`: the shipped policies with the test kit's realistic brokers.
 -- It reads the case from the JSON file CASE, and prints the results as JSON.
 
+local controller = require "veena.spec.controller"
 local veena = require "veena.spec"
 
 local MB = 1e6
@@ -31,13 +32,13 @@ local function new_cluster()
 	return veena.cluster { members = members, topics = topics, assignments = assignments }
 end
 
--- Planning time is the CPU time of all policy calls up to the last one that changed something.
-local spent_s, planning_s, try = 0, 0, veena.try
-function veena.try(...)
+-- Planning time is the CPU time of the leader's controllers, up to the last turn that changed something.
+local spent_s, planning_s, turn = 0, 0, controller.turn
+function controller.turn(...)
 	local began = os.clock()
-	local result = try(...)
+	local result = turn(...)
 	spent_s = spent_s + os.clock() - began
-	planning_s = #result.intents > 0 and spent_s or planning_s
+	planning_s = result.has_changed and spent_s or planning_s
 	return result
 end
 
@@ -47,6 +48,7 @@ local function settle()
 	spent_s, planning_s = 0, 0
 	local report, placement = brokers:settle { rebalance = veena.shipped("rebalance", case.params) }, {}
 	assert(report.converged, report.reason)
+	assert(report.bytes == 0 or planning_s > 0, "data has moved, but no planning was timed")
 	for topic in brokers.cluster:topics() do
 		for _, a in ipairs(brokers.cluster:assignments(topic.name)) do
 			local ids = {}

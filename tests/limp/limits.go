@@ -36,7 +36,8 @@ const slowBroker = `(leader|follower|move-\w+|link)/(disk|cpu|replication[-\w]*)
 // The faults of a pair come in either order.
 func pairOf(a, b string) string { return a + `\+` + b + `|` + b + `\+` + a }
 
-const latePrompt = `(leading-server/api-\w+/slowest|all-servers/[-\w]+/(slow|slower|slowest|stalling))`
+// A prompt must be answered within 4 hundredths of failover_after_s. A "slower" link delays it by 12.
+const latePrompt = `(leading-server/api-out/slower|leading-server/api-\w+/slowest|all-servers/[-\w]+/(slow|slower|slowest|stalling))`
 
 var limits = []limit{
 	{"Slow quorum", `all-servers/(disk/(slowest|dead)|(cpu|raft-\w+)/)`, recovers | keepsLeases, needsLease, setsNoHealthyAside},

@@ -155,6 +155,22 @@ local function describe(reason)
   return ("%s%s (%s)"):format(unnamed and reason.server .. ": " or "", reason.message, reason.code)
 end
 
+-- Returns the reason whose remedy comes first. Causes are listed before their effects, so that is usually the first.
+-- A server that is down cannot be replaced without a quorum, so the remedy of no_quorum goes before that one.
+---@param reasons veena.HealthReason[]
+---@return veena.HealthReason?
+local function choose_next(reasons)
+  local first = reasons[1]
+  if first and first.code == "server_down" then
+    for _, reason in ipairs(reasons) do
+      if reason.code == "no_quorum" then
+        return reason
+      end
+    end
+  end
+  return first
+end
+
 ---@param ignored veena.HealthFilter
 local function show(health, ignored)
   local q, p = health.quorum, health.partitions
@@ -170,7 +186,7 @@ local function show(health, ignored)
   for _, reason in ipairs(health.reasons) do
     facts[#facts + 1] = { is_ignored(ignored, reason) and "ignored" or reason.severity:upper(), describe(reason) }
   end
-  local first = obstacles({ reasons = health.reasons }, ignored)[1]
+  local first = choose_next(obstacles({ reasons = health.reasons }, ignored))
   if first and first.remedy then
     facts[#facts + 1] = { "next", ("%s: %s"):format(first.code, first.remedy) }
   end

@@ -9,6 +9,8 @@ local terminal = require "veena.terminal"
 local CONTENTS = "docs/README.md"
 local TROUBLESHOOTING = "docs/operations/troubleshooting.md"
 local HEALTH = "docs/reference/health.md"
+local MONITORING = "docs/operations/monitoring.md"
+local ALERT_ROW = "\n| `(Veena%w+)` | (%l+) | ([^|\n]*) | ([^|\n]*) |"
 local REASON_ROW = "\n| %[`([%w_]+)`%][^|]*| (%l+) |"
 
 -- Messages of release 0.2.0 name this page.
@@ -70,12 +72,23 @@ local function error_code(code)
   end
 end
 
----@param code string
+---@param name string in lower case
+---@return manual.Entry?
+local function alert(name)
+  for each, severity, meaning, advice in pages[MONITORING]:gmatch(ALERT_ROW) do
+    if each:lower() == name then
+      local blocks = paragraphs{ meaning, "What to do: " .. advice }
+      return { title = ("an alert (%s)"):format(severity), path = MONITORING, blocks = blocks }
+    end
+  end
+end
+
+---@param code string in any case
 ---@return boolean is_known
 local function print_code(code)
   local is_known = false
-  for _, find in ipairs{ health_reason, stop_check, error_code } do
-    local entry = find(code)
+  for _, find in ipairs{ health_reason, stop_check, error_code, alert } do
+    local entry = find(code:lower())
     if entry then
       if is_known then
         print()
@@ -94,7 +107,9 @@ end
 local function print_page(link)
   local path, anchor = link:match("^([^#]*)#?(.*)$")
   path = MOVED[path] or path
-  if path:find("^docs/contributing/") then
+  if path == "README.md" then
+    return false, "the README is not in this command; read it in the source or on the site"
+  elseif path:find("^docs/contributing/") then
     return false, "the contributors' pages are not in this command; read them in the source or on the site"
   elseif not pages[path] then
     return false, ("the manual has no page %s; `veena help docs` lists the pages"):format(path)
@@ -110,15 +125,17 @@ local function print_page(link)
   return true
 end
 
----Prints a page or a section by its path, or the explanation of a code.
+---Prints a page or a section by its path, or the explanation of a code or an alert.
 ---@param topic string
 ---@return boolean is_found
 ---@return string? problem set if `topic` is a path
 function manual.print(topic)
   if topic == "docs" or topic == "docs/" then
     return print_page(CONTENTS)
-  elseif topic:find("^docs/") then
+  elseif topic:find("^docs/") or topic:find("^README%.md") then
     return print_page(topic)
+  elseif topic:find("%.md$") or topic:find("%.md#") then
+    return print_page("docs/" .. topic)
   end
   return print_code(topic)
 end

@@ -1,4 +1,4 @@
--- Prints each health reason and error code that `veena help` does not explain: veena run explained.lua SOURCE_TREE
+-- Prints each health reason, alert and error code that `veena help` does not explain: veena run explained.lua SOURCE_TREE
 
 local help = require "veena.help"
 local terminal = require "veena.terminal"
@@ -33,5 +33,11 @@ end
 for _, code in codes_in("lua/commands/learning.lua", 'add%("([%l_]+)"') do expect(code, "health %-%-without") end
 for _, code in codes_in("src/service/members/maintenance.c", '%[STOP_[%u_]+%] = { "([%l_]+)"') do
 	expect(code, "health %-%-without")
+end
+for _, name in codes_in("contrib/alerts.yml", "alert: (%w+)") do
+	expect(name, name .. ": an alert %(%l+%)%s+%u.-%s+What to do: .*<docs/operations/troubleshooting.md")
+end
+for _, code in codes_in("docs/reference/http-api.md", "\n| `(%l+)` | The [^|]* | [RS][^|]* |") do
+	expect(code, "an error code")
 end
 expect("unreachable", "%-%-url")

@@ -7,6 +7,17 @@ const RESULTS_MAX = 30;
 const EXCERPT_LENGTH = 200;
 const TYPICAL_SECTION_LENGTH = 1200;
 const STOP_WORDS = new Set("a an and are can do does how i in is it my of on the to what when why with".split(" "));
+// Words that operators know from other systems, each with the manual's words for the same thing.
+const SYNONYMS = new Map(Object.entries({
+  acl: ["grant", "permission"],
+  dead: ["dies"],
+  down: ["dead", "dies"],
+  failed: ["dead", "dies"],
+  k8s: ["kubernetes"],
+  node: ["server"],
+  nodes: ["server"],
+  rollback: ["roll back"],
+}));
 
 const input = /** @type {HTMLInputElement} */ (document.getElementById("query"));
 const results = /** @type {HTMLElement} */ (document.getElementById("results"));
@@ -26,18 +37,24 @@ function loadSections() {
 }
 
 /**
- * Returns a regular expression's source for each word. A plain word matches without its ending, so "restore" finds
+ * Returns a regular expression's source for a word. A plain word matches without its ending, so "restore" finds
  * "restoring". A name such as min_in_sync stays whole, and also finds the option --min-in-sync.
- * @param {string} query
+ * @param {string} word
  */
+function patternOf(word) {
+  const stem = word.replace(/^([a-z]{4,}?)(ing|ed|es|e|s)$/, "$1");
+  // "add" must find "adding", but not "address".
+  const ending = stem.length > 3 ? "[a-z]*" : "[a-z]{0,3}(?![a-z])";
+  return `(?<![a-z0-9])${stem.replace(/[_-]/g, "[_-]")}${ending}`;
+}
+
+/** Returns a pattern for each word of the query, which also matches its synonyms. @param {string} query */
 function patternsOf(query) {
   const words = query.toLowerCase().match(/[a-z0-9]+(?:[_-][a-z0-9]+)*/g) ?? [];
   const significant = words.filter((word) => !STOP_WORDS.has(word));
   return (significant.length ? significant : words).map((word) => {
-    const stem = word.replace(/^([a-z]{4,}?)(ing|ed|es|e|s)$/, "$1");
-    // "add" must find "adding", but not "address".
-    const ending = stem.length > 3 ? "[a-z]*" : "[a-z]{0,3}(?![a-z])";
-    return `(?<![a-z0-9])${stem.replace(/[_-]/g, "[_-]")}${ending}`;
+    const alternatives = [word, ...SYNONYMS.get(word) ?? []];
+    return `(?:${alternatives.map(patternOf).join("|")})`;
   });
 }
 
@@ -59,6 +76,9 @@ function boosts(query, patterns) {
     if (phrase.test(`${title} ${text}`)) boost *= 1.3;
     if (url.startsWith("reference/")) boost *= 0.85;
     if (/^(contributing|benchmarks)/.test(url)) boost *= 0.5;
+    // A page about one product repeats general tasks, such as replacing a broker, for that product alone.
+    const product = url.match(/(kafka|kubernetes|redis)\.html/)?.[1];
+    if (product && !query.toLowerCase().includes(product)) boost *= 0.6;
     return boost;
   };
 }

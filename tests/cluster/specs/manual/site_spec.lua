@@ -8,6 +8,22 @@ local run = require("cluster.release").run
 
 local SHOTS = os.getenv("SHOTS")
 
+-- An operator's own words, and the section that must be among the first three results.
+local QUERIES = {
+	["broker down"] = "machine-failure.html#if-the-machine-is-gone-for-good",
+	["replace failed broker"] = "routine.html#replace-a-failed-broker",
+	["rolling restart"] = "routine.html#restart-the-servers",
+	["add node"] = "routine.html#add-servers",
+	["remove node"] = "routine.html#remove-a-server",
+	["scale out"] = "routine.html#add-a-broker",
+	["split brain"] = "concepts.html#members",
+	ACL = "security.html#users-and-permissions",
+	downgrade = "upgrading.html#roll-back",
+	rollback = "upgrading.html#roll-back",
+	throttle = "moves.html#throttling",
+	uninstall = "install.html#what-the-package-does",
+}
+
 -- Returns the contents of each file by its path.
 local function read_site(site)
 	local files = {}
@@ -90,6 +106,9 @@ describe("the manual's site", function()
 
 			assert.same({}, search(b, site, "xyzzy"))
 			assert.matches("operations/replication.html", table.concat(search(b, site, "min_in_sync"), " ", 1, 3))
+			for query, section in pairs(QUERIES) do
+				assert.matches(section, table.concat(search(b, site, query), " ", 1, 3), 1, true)
+			end
 			assert.matches("#restore%-from%-a%-backup", table.concat(search(b, site, "restore"), " ", 1, 5))
 			shot(b, "search")
 			assert.equal("operations/troubleshooting.html#no_quorum", search(b, site, "no_quorum")[1])

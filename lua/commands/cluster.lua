@@ -86,6 +86,7 @@ local function identify(c, url)
 end
 
 -- A removed server no longer reaches the leader, so the rest of its removal must go through another one.
+-- A ready server is preferred, because the caller's URLs may still name one that was removed earlier and runs on.
 ---@param id string the server to remove
 ---@return table? client
 local function connect_to_another(c, id)
@@ -99,12 +100,18 @@ local function connect_to_another(c, id)
       end
     end
   end
+  local chosen
   for _, url in ipairs(urls) do
     local other = identify(c, url)
-    if other.id and other.id ~= id and other.cluster_id == (current.cluster_id or other.cluster_id) then
-      return client.new(setmetatable({ url = url }, { __index = c.global }))
+    local is_candidate = other.id and other.id ~= id and other.cluster_id == (current.cluster_id or other.cluster_id)
+    if is_candidate and other.ready then
+      chosen = url
+      break
+    elseif is_candidate and not chosen then
+      chosen = url
     end
   end
+  return chosen and client.new(setmetatable({ url = chosen }, { __index = c.global }))
 end
 
 -- Drains the member of a removed server, which removes its record, unless it holds data or has a broker beside it.

@@ -168,6 +168,24 @@ describe("a server", function()
 		end)
 	end
 
+	harness.case("is removed although the first URL names a server that was removed before", { nodes = 5 }, function(c)
+		local leader, sh = c:leader(), shell(c)
+		local followers = {}
+		for _, node in ipairs(c.nodes) do
+			if node ~= leader then table.insert(followers, node) end
+		end
+		local first, second = table.unpack(followers)
+		eventually(10000, "all have registered", function()
+			return #leader:get("/v1/cluster/members", 200).json.members == 5
+		end)
+		local urls = ("127.0.0.1:%d,127.0.0.1:%d"):format(first.http_port, leader.http_port)
+		local remove = ("veena --url %s --yes servers remove "):format(urls)
+		assert.equal("removed " .. first.id .. "\n", sh:ok(remove .. first.id))
+		eventually(10000, "it has lost the leader", function() return first:get("/readyz", 503) end)
+		assert.equal("removed " .. second.id .. "\n", sh:ok(remove .. second.id))
+		leader:get("/v1/cluster/members/" .. second.id, 404)
+	end)
+
 	harness.case("names the peer that it waits for, and no address", { start = false, joiners = 1, auth = PASSWORD },
 		function(c)
 			local n1, n2, n3, n4 = table.unpack(c.nodes)

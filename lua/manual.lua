@@ -107,8 +107,8 @@ end
 local function print_page(link)
   local path, anchor = link:match("^([^#]*)#?(.*)$")
   path = MOVED[path] or path
-  if path == "README.md" then
-    return false, "the README is not in this command; read it in the source or on the site"
+  if path == "README.md" or path:find("^contrib/") then
+    return false, ("%s is not in this command; read it in the source or on the site"):format(path)
   elseif path:find("^docs/contributing/") then
     return false, "the contributors' pages are not in this command; read them in the source or on the site"
   elseif not pages[path] then
@@ -130,9 +130,10 @@ end
 ---@return boolean is_found
 ---@return string? problem set if `topic` is a path
 function manual.print(topic)
+  topic = topic:gsub("^%./", "")
   if topic == "docs" or topic == "docs/" then
     return print_page(CONTENTS)
-  elseif topic:find("^docs/") or topic:find("^README%.md") then
+  elseif topic:find("^docs/") or topic:find("^README%.md") or topic:find("^contrib/") then
     return print_page(topic)
   elseif topic:find("%.md$") or topic:find("%.md#") then
     return print_page("docs/" .. topic)

@@ -1,4 +1,5 @@
--- Prints each health reason, alert and error code that `veena help` does not explain: veena run explained.lua SOURCE_TREE
+-- Prints each health reason, alert and error code that `veena help` does not explain.
+-- Usage: veena run explained.lua SOURCE_TREE
 
 local help = require "veena.help"
 local terminal = require "veena.terminal"

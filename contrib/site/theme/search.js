@@ -10,6 +10,7 @@ const STOP_WORDS = new Set("a an and are can do does how i in is it my of on the
 // Words that operators know from other systems, each with the manual's words for the same thing.
 const SYNONYMS = new Map(Object.entries({
   acl: ["grant", "permission"],
+  acls: ["grant", "permission"],
   dead: ["dies"],
   down: ["dead", "dies"],
   failed: ["dead", "dies"],
@@ -78,7 +79,7 @@ function boosts(query, patterns) {
     if (/^(contributing|benchmarks)/.test(url)) boost *= 0.5;
     // A page about one product repeats general tasks, such as replacing a broker, for that product alone.
     const product = url.match(/(kafka|kubernetes|redis)\.html/)?.[1];
-    if (product && !query.toLowerCase().includes(product)) boost *= 0.6;
+    if (product && !product.match(anyWord)) boost *= 0.6;
     return boost;
   };
 }

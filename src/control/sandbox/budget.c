@@ -119,10 +119,13 @@ void budget_hook(lua_State *L, lua_Debug *ar)
 		coverage_count_line(L, ar);
 		return;
 	}
-	if (ar->event == LUA_HOOKCOUNT)
-		sb->run.instructions += (uint64_t)lua_gethookcount(L);
-	else if (sb->run.is_read_only)
+	if (ar->event == LUA_HOOKCOUNT) {
+		/* In a trusted run the watchdog's timer calls the hook, and the count must not depend on time. */
+		if (!sb->run.is_trusted)
+			sb->run.instructions += (uint64_t)lua_gethookcount(L);
+	} else if (sb->run.is_read_only) {
 		read_only_check_call(L, ar);
+	}
 	if (sb->run.wants_location) {
 		sb->run.wants_location = false;
 		sandbox_record_location(L);

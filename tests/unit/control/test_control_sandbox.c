@@ -491,6 +491,25 @@ static void test_trusted_run_cannot_loop_forever(void **state)
 	sandbox_free(sb);
 }
 
+/* The longer run gets more signals from the watchdog. */
+static void test_watchdog_adds_no_instructions(void **state)
+{
+	const uint32_t cpu_ms[] = { 20, 220 };
+	uint64_t instructions[ARRAY_LEN(cpu_ms)];
+	struct sandbox *sb = NULL;
+	struct sandbox_fault fault;
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(cpu_ms); i++) {
+		const struct sandbox_budget budget = { .instructions = 20000, .memory = 4u << 20, .cpu_ms = cpu_ms[i] };
+		sb = sandbox_renew(sb, &budget, NULL);
+		sandbox_trust(sb);
+		assert_int_equal(script_run(sb, "t.lua", STR_LIT("while true do end"), &fault), ERR_INVALID);
+		instructions[i] = sandbox_instructions(sb);
+	}
+	assert_int_equal(instructions[1], instructions[0]);
+	sandbox_free(sb);
+}
+
 int main(void)
 {
 	codes = bytecode_cache_new();
@@ -513,6 +532,7 @@ int main(void)
 		cmocka_unit_test(test_faults_name_their_line),
 		cmocka_unit_test(test_require_loads_modules),
 		cmocka_unit_test(test_trusted_run_cannot_loop_forever),
+		cmocka_unit_test(test_watchdog_adds_no_instructions),
 		cmocka_unit_test(test_time_is_refunded_once_per_run),
 	};
 	const int failed = cmocka_run_group_tests(tests, NULL, NULL);

@@ -101,15 +101,18 @@ local function print_code(code)
   return is_known
 end
 
----@param link string a path from the root of the repository, with an optional anchor
+---@param link string a path from the root of the repository or from `docs/`, with an optional anchor
 ---@return boolean is_found
 ---@return string? problem
 local function print_page(link)
   local path, anchor = link:match("^([^#]*)#?(.*)$")
-  path = MOVED[path] or path
   if path == "README.md" or path:find("^contrib/") then
     return false, ("%s is not in this command; read it in the source or on the site"):format(path)
-  elseif path:find("^docs/contributing/") then
+  elseif not path:find("^docs/") then
+    path = "docs/" .. path
+  end
+  path = MOVED[path] or path
+  if path:find("^docs/contributing/") then
     return false, "the contributors' pages are not in this command; read them in the source or on the site"
   elseif not pages[path] then
     return false, ("the manual has no page %s; `veena help docs` lists the pages"):format(path)
@@ -133,10 +136,8 @@ function manual.print(topic)
   topic = topic:gsub("^%./", "")
   if topic == "docs" or topic == "docs/" then
     return print_page(CONTENTS)
-  elseif topic:find("^docs/") or topic:find("^README%.md") or topic:find("^contrib/") then
+  elseif topic:find("/", 1, true) or topic:find("%.md$") or topic:find("%.md#") then
     return print_page(topic)
-  elseif topic:find("%.md$") or topic:find("%.md#") then
-    return print_page("docs/" .. topic)
   end
   return print_code(topic)
 end

@@ -17,7 +17,6 @@
 #define ONE_SEED_IN 4
 #define GIVE_UP_US 5000000
 #define COMMANDS_MAX 4 /* in one entry */
-#define SEEN_MAX 4     /* the highest index that a random command says a member has seen */
 
 static struct {
 	struct rand rand;
@@ -45,7 +44,7 @@ static bool is_unwanted(enum command_type type)
 		return true;
 	/* An index past the end of the log marks the cluster as rolled back, and the clients' writes are refused. */
 	if (type == CMD_MEMBER_SEEN || type == CMD_MEMBER_SEEN_4)
-		return fsm_applied_index(w.nodes[noise.node].node->fsm) < SEEN_MAX;
+		return fsm_applied_index(w.nodes[noise.node].node->fsm) < DICE_NUMBER_MAX;
 	if (w.healing && (type == CMD_MEMBER_JOIN || type == CMD_MEMBER_EXTRA))
 		return true;
 	return w.plan.service && (type == CMD_SETTING || type == CMD_POLICY_PUSH || type == CMD_POLICY_PUSH_2 ||

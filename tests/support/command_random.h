@@ -272,6 +272,8 @@ static inline struct str dice_text(struct command_dice *d, const struct record_t
 	}
 }
 
+#define DICE_NUMBER_MAX 4 /* the largest value of a numeric field that has no rule of its own */
+
 static inline int64_t dice_number(struct command_dice *d, enum dice_what what)
 {
 	switch (what) {
@@ -287,7 +289,7 @@ static inline int64_t dice_number(struct command_dice *d, enum dice_what what)
 	case DICE_SECONDS: return 100 + (int64_t)dice_roll(d, 4);
 	case DICE_RETENTION: return (int64_t)dice_roll(d, 3) * 50000000;
 	case DICE_ENTRY_TYPES: return COMMAND_MAX;
-	default: return 1 + (int64_t)dice_roll(d, 4);
+	default: return 1 + (int64_t)dice_roll(d, DICE_NUMBER_MAX);
 	}
 }
 

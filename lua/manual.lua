@@ -106,14 +106,14 @@ end
 ---@return string? problem
 local function print_page(link)
   local path, anchor = link:match("^([^#]*)#?(.*)$")
-  if path == "README.md" or path:find("^contrib/") then
-    return false, ("%s is not in this command; read it in the source or on the site"):format(path)
-  elseif not path:find("^docs/") then
+  if path ~= "README.md" and pages["docs/" .. path] then
     path = "docs/" .. path
   end
   path = MOVED[path] or path
   if path:find("^docs/contributing/") then
     return false, "the contributors' pages are not in this command; read them in the source or on the site"
+  elseif not path:find("^docs/") then
+    return false, ("%s is not in this command; read it in the source, or see `veena help docs`"):format(path)
   elseif not pages[path] then
     return false, ("the manual has no page %s; `veena help docs` lists the pages"):format(path)
   end
@@ -133,7 +133,7 @@ end
 ---@return boolean is_found
 ---@return string? problem set if `topic` is a path
 function manual.print(topic)
-  topic = topic:gsub("^%./", "")
+  topic = topic:gsub("^%.[./]*/", "") -- A link that was copied from a page may start with "../".
   if topic == "docs" or topic == "docs/" then
     return print_page(CONTENTS)
   elseif topic:find("/", 1, true) or topic:find("%.md$") or topic:find("%.md#") then
@@ -142,7 +142,7 @@ function manual.print(topic)
   return print_code(topic)
 end
 
----Returns the health reasons and error codes that have several words. No command has such a name.
+---Returns the alerts, and the health reasons and error codes that have several words. No command has such a name.
 ---@return string[]
 function manual.codes()
   local codes = {}
@@ -158,6 +158,9 @@ function manual.codes()
   end
   for _, each in ipairs(error_codes) do
     add(each.code)
+  end
+  for name in pages[MONITORING]:gmatch(ALERT_ROW) do
+    table.insert(codes, name)
   end
   return codes
 end

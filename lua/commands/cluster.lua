@@ -85,30 +85,30 @@ local function identify(c, url)
   return client.try(probe.call, probe, "GET", "/v1/status") or {}
 end
 
--- A removed server no longer reaches the leader, so the rest of its removal must go through another one.
--- A ready server is preferred, because the caller's URLs may still name one that was removed earlier and runs on.
----@param id string the server to remove
+-- Returns a client that reaches the leader after `c` has removed a server. That is `c`, unless it asked that very
+-- server. Only the servers in its list count then, because the caller's URLs may name one that was removed earlier.
+---@param id string the removed server
 ---@return table? client
-local function connect_to_another(c, id)
-  c:password() -- Prompt once for all the clients below.
+local function connect_to_remaining(c, id)
   local current = identify(c, c.urls[c.at])
-  local urls = { c.urls[c.at], table.unpack(c.urls) }
-  if current.id == id then
-    for _, server in ipairs((c:call("GET", SERVERS))) do
-      if (server.http_addr or "") ~= "" then
-        table.insert(urls, c:peer(server.http_addr).urls[1])
-      end
+  if current.id ~= id then
+    return c
+  end
+  local urls, remains = { table.unpack(c.urls) }, {}
+  for _, server in ipairs(client.try(c.call, c, "GET", SERVERS) or {}) do
+    remains[server.id] = server.id ~= id
+    if (server.http_addr or "") ~= "" then
+      table.insert(urls, c:peer(server.http_addr).urls[1])
     end
   end
   local chosen
   for _, url in ipairs(urls) do
     local other = identify(c, url)
-    local is_candidate = other.id and other.id ~= id and other.cluster_id == (current.cluster_id or other.cluster_id)
-    if is_candidate and other.ready then
+    if remains[other.id] and other.cluster_id == current.cluster_id then
       chosen = url
-      break
-    elseif is_candidate and not chosen then
-      chosen = url
+      if other.ready then
+        break
+      end
     end
   end
   return chosen and client.new(setmetatable({ url = chosen }, { __index = c.global }))
@@ -268,13 +268,19 @@ return function(verb, kit)
         end
         kit.confirm(call, ("remove server %q from the cluster?"):format(id))
       end
-      local another = not call.options["dry-run"] and connect_to_another(c, id) or nil
       asks(c, call, "DELETE", path, nil, "removing " .. id, function()
         print("removed " .. id)
       end)
-      local remark = not call.options["dry-run"] and remove_member_record(another, id)
+      if call.options["dry-run"] then
+        return
+      end
+      local remark = remove_member_record(connect_to_remaining(c, id), id)
       if remark then
         (call.global.json and io.stderr or io.stdout):write(remark, "\n")
+      end
+      if term.is_terminal("stderr") then
+        io.stderr:write(("Stop %s if it still runs, because it serves old metadata. Then delete its URL from your "
+          .. "clients.\n"):format(id))
       end
     end,
   }

@@ -168,7 +168,8 @@ describe("a server", function()
 		end)
 	end
 
-	harness.case("is removed although the first URL names a server that was removed before", { nodes = 5 }, function(c)
+	-- A removed follower takes itself for ready until its election timeout.
+	local function remove_two(c, waits)
 		local leader, sh = c:leader(), shell(c)
 		local followers = {}
 		for _, node in ipairs(c.nodes) do
@@ -181,9 +182,17 @@ describe("a server", function()
 		local urls = ("127.0.0.1:%d,127.0.0.1:%d"):format(first.http_port, leader.http_port)
 		local remove = ("veena --url %s --yes servers remove "):format(urls)
 		assert.equal("removed " .. first.id .. "\n", sh:ok(remove .. first.id))
-		eventually(10000, "it has lost the leader", function() return first:get("/readyz", 503) end)
+		if waits then eventually(10000, "it has lost the leader", function() return first:get("/readyz", 503) end) end
 		assert.equal("removed " .. second.id .. "\n", sh:ok(remove .. second.id))
 		leader:get("/v1/cluster/members/" .. second.id, 404)
+	end
+
+	harness.case("is removed although the first URL names a server that was removed before", { nodes = 5 }, function(c)
+		remove_two(c, true)
+	end)
+
+	harness.case("is removed although the first URL names a server that was removed just now", { nodes = 5 }, function(c)
+		remove_two(c, false)
 	end)
 
 	harness.case("names the peer that it waits for, and no address", { start = false, joiners = 1, auth = PASSWORD },

@@ -411,12 +411,15 @@ static unsigned rank_of(const struct reason *r)
 	return r->info && r->info->rank ? r->info->rank : SVC_REASON_COUNT;
 }
 
-/* A held partition has no leader, and neither a broker's start nor an election gives it one. */
 static const char *remedy_of(const struct verdict *v, const struct reason *r)
 {
-	const bool is_held = v->holds_partitions && r->info == &svc_reasons[SVC_ALARM_LEADERLESS];
-
-	return is_held ? svc_reasons[SVC_ALARM_RECOVERY_HOLD].remedy : r->info->remedy;
+	/* A held partition has no leader, and neither a broker's start nor an election gives it one. */
+	if (v->holds_partitions && r->info == &svc_reasons[SVC_ALARM_LEADERLESS])
+		return svc_reasons[SVC_ALARM_RECOVERY_HOLD].remedy;
+	/* The cluster goes on without a removed server, so a recovery from that server would start a second one. */
+	if (v->st.removed && r->info == &svc_reasons[SVC_REASON_NO_QUORUM])
+		return "Stop this server, and ask another one for the cluster's health.";
+	return r->info->remedy;
 }
 
 static void put_reason(struct json_writer *w, const struct verdict *v, const struct reason *r,

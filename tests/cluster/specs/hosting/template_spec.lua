@@ -33,7 +33,7 @@ describe("with the same settings on all servers,", function()
 			eventually(2000, "readiness gives the reason", function()
 				return n4:get("/readyz", 503).body:find("was removed from the cluster", 1, true)
 			end)
-			assert.matches("n4 was removed", n4:get("/v1/health", 200).body)
+			assert.matches('n4 was removed[^}]*"remedy":"Stop this server', n4:get("/v1/health", 200).body)
 			n4:stop()
 		end
 		n4:wipe()

@@ -101,21 +101,33 @@ local function print_code(code)
   return is_known
 end
 
----@param link string a path from the root of the repository or from `docs/`, with an optional anchor
+---Completes a path that starts below the root of the repository, if only one page can be meant.
+---@param path string
+---@return string
+local function complete(path)
+  if pages["docs/" .. path] and path ~= "README.md" then
+    return "docs/" .. path
+  end
+  local matches = {}
+  for page in pairs(pages) do
+    if page:sub(-#path - 1) == "/" .. path then
+      table.insert(matches, page)
+    end
+  end
+  return #matches == 1 and matches[1] or path
+end
+
+---@param link string a path, with an optional anchor
 ---@return boolean is_found
 ---@return string? problem
 local function print_page(link)
   local path, anchor = link:match("^([^#]*)#?(.*)$")
-  if path ~= "README.md" and pages["docs/" .. path] then
-    path = "docs/" .. path
-  end
-  path = MOVED[path] or path
+  path = MOVED[path] or complete(path)
   if path:find("^docs/contributing/") then
     return false, "the contributors' pages are not in this command; read them in the source or on the site"
-  elseif not path:find("^docs/") then
-    return false, ("%s is not in this command; read it in the source, or see `veena help docs`"):format(path)
   elseif not pages[path] then
-    return false, ("the manual has no page %s; `veena help docs` lists the pages"):format(path)
+    return false, ("this command has no page %s; `veena help docs` lists its pages, and other files are in the source")
+      :format(path)
   end
   local blocks = markdown.parse(pages[path])
   if anchor ~= "" then

@@ -77,41 +77,42 @@ local RECORD_WAIT_S = 15
 local RECORD_POLL_S = 0.1
 local PROBE_MS = 5000
 
--- Returns the id and the cluster of the server at a URL, or an empty table if it does not respond.
+-- Returns the status of the server at a URL, or an empty table if it does not respond.
 ---@param url string
----@return { id: string?, cluster_id: string? }
+---@return { id: string?, cluster_id: string?, role: string?, ready: boolean? }
 local function identify(c, url)
   local probe = client.new(setmetatable({ url = url, timeout = PROBE_MS, clock = false }, { __index = c.global }))
   return client.try(probe.call, probe, "GET", "/v1/status") or {}
 end
 
--- Returns a client that reaches the leader after `c` has removed a server. That is `c`, unless it asked that very
--- server. Only the servers in its list count then, because the caller's URLs may name one that was removed earlier.
+-- A removed server no longer reaches the leader, so the rest of its removal must go through another one.
+-- The leader is preferred. The caller's URLs may still name a server that was removed a moment ago, and until its
+-- election timeout such a server looks like any other follower.
 ---@param id string the removed server
 ---@return table? client
-local function connect_to_remaining(c, id)
+local function connect_to_another(c, id)
   local current = identify(c, c.urls[c.at])
-  if current.id ~= id then
-    return c
-  end
-  local urls, remains = { table.unpack(c.urls) }, {}
-  for _, server in ipairs(client.try(c.call, c, "GET", SERVERS) or {}) do
-    remains[server.id] = server.id ~= id
-    if (server.http_addr or "") ~= "" then
-      table.insert(urls, c:peer(server.http_addr).urls[1])
+  local urls = { c.urls[c.at], table.unpack(c.urls) }
+  if current.id == id then
+    for _, server in ipairs(client.try(c.call, c, "GET", SERVERS) or {}) do
+      if (server.http_addr or "") ~= "" then
+        table.insert(urls, c:peer(server.http_addr).urls[1])
+      end
     end
   end
-  local chosen
+  local leader, ready, any
   for _, url in ipairs(urls) do
     local other = identify(c, url)
-    if remains[other.id] and other.cluster_id == current.cluster_id then
-      chosen = url
-      if other.ready then
+    if other.id and other.id ~= id and other.cluster_id == (current.cluster_id or other.cluster_id) then
+      any = any or url
+      ready = ready or other.ready and url
+      if other.role == "leader" then
+        leader = url
         break
       end
     end
   end
-  return chosen and client.new(setmetatable({ url = chosen }, { __index = c.global }))
+  return any and client.new(setmetatable({ url = leader or ready or any }, { __index = c.global }))
 end
 
 -- Drains the member of a removed server, which removes its record, unless it holds data or has a broker beside it.
@@ -274,7 +275,7 @@ return function(verb, kit)
       if call.options["dry-run"] then
         return
       end
-      local remark = remove_member_record(connect_to_remaining(c, id), id)
+      local remark = remove_member_record(connect_to_another(c, id), id)
       if remark then
         (call.global.json and io.stderr or io.stdout):write(remark, "\n")
       end

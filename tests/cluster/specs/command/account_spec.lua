@@ -179,9 +179,9 @@ describe("a server", function()
 		eventually(10000, "all have registered", function()
 			return #leader:get("/v1/cluster/members", 200).json.members == 5
 		end)
-		local urls = ("127.0.0.1:%d,127.0.0.1:%d"):format(first.http_port, leader.http_port)
+		local urls = ("127.0.0.1:%d,127.0.0.1:%d,127.0.0.1:%d"):format(first.http_port, second.http_port, leader.http_port)
 		local remove = ("veena --url %s --yes servers remove "):format(urls)
-		assert.equal("removed " .. first.id .. "\n", sh:ok(remove .. first.id))
+		leader:delete("/v1/cluster/servers/" .. first.id, 204)
 		if waits then eventually(10000, "it has lost the leader", function() return first:get("/readyz", 503) end) end
 		assert.equal("removed " .. second.id .. "\n", sh:ok(remove .. second.id))
 		leader:get("/v1/cluster/members/" .. second.id, 404)

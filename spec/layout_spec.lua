@@ -314,7 +314,7 @@ describe("an upgrade", function()
     return veena.cluster{ members = members, topics = topics }, rules[seed % #rules + 1]
   end
 
-  it("plans no change in a fleet that the last release has settled", function()
+  it("corrects only skewed leaders in a fleet that the last release has settled", function()
     for seed = FIRST_SEED, FIRST_SEED + SEEDS - 1 do
       local c, params = draw(seed)
       local old = { placement = released("placement", params), rebalance = released("rebalance") }
@@ -328,8 +328,14 @@ describe("an upgrade", function()
         end)
       end
       c = settle(old, settle(old, c), { wait_s = 3600 })
-      local _, report = settle({ placement = veena.shipped("placement", params) }, c)
-      assert.same({ {}, 0 }, { report.moves, report.leader_changes }, "seed " .. seed)
+      local placement = veena.shipped("placement", params)
+      local _, report = settle({ placement = placement }, c)
+      assert.same({}, report.moves, "seed " .. seed)
+      local intents = veena.try(veena.shipped("rebalance"), c, { placement = placement }).intents
+      assert.equal(#intents, report.leader_changes, "seed " .. seed)
+      for _, intent in ipairs(intents) do
+        assert(intent.reason:find("^%S+ leads %d+ of t%d, ") or intent.reason:find("^in exchange for "), intent.reason)
+      end
     end
   end)
 

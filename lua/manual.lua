@@ -101,20 +101,28 @@ local function print_code(code)
   return is_known
 end
 
----Completes a path that starts below the root of the repository, if only one page can be meant.
+---Lists the pages that a path may mean if it lacks its first folders. A guide and its reference share a file name.
 ---@param path string
----@return string
-local function complete(path)
-  if pages["docs/" .. path] and path ~= "README.md" then
-    return "docs/" .. path
-  end
-  local matches = {}
-  for page in pairs(pages) do
+---@param anchor string
+---@return string[]
+local function complete(path, anchor)
+  local matches, with_anchor = {}, {}
+  for page, text in pairs(pages) do
     if page:sub(-#path - 1) == "/" .. path then
       table.insert(matches, page)
+      if anchor ~= "" and markdown.section(markdown.parse(text), anchor)[1] then
+        table.insert(with_anchor, page)
+      end
     end
   end
-  return #matches == 1 and matches[1] or path
+  matches = with_anchor[1] and with_anchor or matches
+  table.sort(matches)
+  for _, page in ipairs(matches) do
+    if page == "docs/" .. path then
+      return { page }
+    end
+  end
+  return matches
 end
 
 ---@param link string a path, with an optional anchor
@@ -122,7 +130,11 @@ end
 ---@return string? problem
 local function print_page(link)
   local path, anchor = link:match("^([^#]*)#?(.*)$")
-  path = MOVED[path] or complete(path)
+  local matches = path ~= "README.md" and complete(path, anchor) or {}
+  if matches[2] then
+    return false, ("%s may mean %s"):format(path, table.concat(matches, " or "))
+  end
+  path = MOVED[path] or matches[1] or path
   if path:find("^docs/contributing/") then
     return false, "the contributors' pages are not in this command; read them in the source or on the site"
   elseif not pages[path] then

@@ -334,7 +334,8 @@ describe("an upgrade", function()
       local intents = veena.try(veena.shipped("rebalance"), c, { placement = placement }).intents
       assert.equal(#intents, report.leader_changes, "seed " .. seed)
       for _, intent in ipairs(intents) do
-        assert(intent.reason:find("^%S+ leads %d+ of t%d, ") or intent.reason:find("^in exchange for "), intent.reason)
+        assert(intent.reason:find("^%S+ leads %d+ of t%d, ") or intent.reason:find("^in exchange for "),
+          ("seed %d: %s"):format(seed, intent.reason))
       end
     end
   end)

@@ -2,6 +2,7 @@
 
 local error_codes = require "veena.codes"
 local markdown = require "veena.manual.markdown"
+local moved = require "veena.manual.moved"
 local pages = require "veena.pages"
 local term = require "veena.term"
 local terminal = require "veena.terminal"
@@ -12,9 +13,6 @@ local HEALTH = "docs/reference/health.md"
 local MONITORING = "docs/operations/monitoring.md"
 local ALERT_ROW = "\n| `(Veena%w+)` | (%l+) | ([^|\n]*) | ([^|\n]*) |"
 local REASON_ROW = "\n| %[`([%w_]+)`%][^|]*| (%l+) |"
-
--- Messages of release 0.2.0 name this page.
-local MOVED = { ["docs/agent.md"] = "docs/brokers/driver.md" }
 
 local manual = {}
 
@@ -125,16 +123,44 @@ local function complete(path, anchor)
   return matches
 end
 
+---@param link string
+---@return string path
+---@return string anchor empty if the link has none
+local function split(link)
+  return link:match("^([^#]*)#?(.*)$")
+end
+
+---Returns where a page or a section of an earlier manual is now. Any other link is returned as it is.
+---@param link string
+---@return string path
+---@return string anchor
+local function follow_move(link)
+  local path, anchor = split(link)
+  local target = moved[link] or moved["docs/" .. link]
+  if target then
+    return split(target)
+  end
+  target = moved[path] or moved["docs/" .. path]
+  if not target then
+    return path, anchor
+  end
+  local new_path, new_anchor = split(target)
+  if pages[new_path] and markdown.section(markdown.parse(pages[new_path]), anchor)[1] then
+    return new_path, anchor
+  end
+  return new_path, new_anchor
+end
+
 ---@param link string a path, with an optional anchor
 ---@return boolean is_found
 ---@return string? problem
 local function print_page(link)
-  local path, anchor = link:match("^([^#]*)#?(.*)$")
+  local path, anchor = follow_move(link)
   local matches = path ~= "README.md" and complete(path, anchor) or {}
   if matches[2] then
     return false, ("%s may mean %s"):format(path, table.concat(matches, " or "))
   end
-  path = MOVED[path] or matches[1] or path
+  path = matches[1] or path
   if path:find("^docs/contributing/") then
     return false, "the contributors' pages are not in this command; read them in the source or on the site"
   elseif not pages[path] then
@@ -197,8 +223,8 @@ function manual.point_from(message, code)
   if not term.is_terminal("stderr") then
     return
   end
-  local link, path = message:match("%f[%w/]((docs/[%w/_-]+%.md)#?[%w_-]*)")
-  if pages[MOVED[path] or path] then -- The path may also be a file of the user's.
+  local link = message:match("%f[%w/]docs/[%w/_-]+%.md#?[%w_-]*")
+  if link and pages[follow_move(link)] then -- The path may also be a file of the user's.
     terminal.complain(("`veena help %s` shows that text."):format(link))
   elseif code and markdown.rows(pages[TROUBLESHOOTING], code)[1] then
     terminal.complain(("`veena help %s` says what to do."):format(code))

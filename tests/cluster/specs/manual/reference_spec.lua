@@ -5,6 +5,7 @@ local page = require "docs.page"
 local read = harness.read
 
 local VEENA, VEENAD = os.getenv("VEENA") or "build/veena", os.getenv("VEENAD") or "build/veenad"
+local MOVED = dofile("lua/manual/moved.lua")
 
 local function output_of(command)
 	local pipe = assert(io.popen(command))
@@ -143,9 +144,22 @@ describe("the manual", function()
 		for link in lines:gmatch("docs/[%a/_-]+%.md#?[%l%d_-]*") do links[link:gsub("#$", "")] = true end
 		assert(links["docs/agent.md"] and links["docs/operations/recovery.md#undo-a-delete"], "the releases were not read")
 		for link in pairs(links) do
-			if link ~= "docs/agent.md" then assert.same({}, page.broken_links("README.md", ("[a](%s)"):format(link))) end
+			-- A released anchor must lead to its section, and not only to the page that took it in.
+			local path, anchor = link:match("^([^#]*)(.*)$")
+			local target = MOVED[link] or link
+			if MOVED[path] and not MOVED[link] then target = MOVED[path]:gsub("#.*", "") .. anchor end
+			assert.same({}, page.broken_links("README.md", ("[a](%s)"):format(target)))
 			if not link:find("^docs/contributing/") then output_of(("%s help '%s'"):format(VEENA, link)) end
 		end
+	end)
+
+	it("leads from each page and section that has moved to its new place", function()
+		local function help(link) return output_of(("%s help '%s' 2>&1; echo exit $?"):format(VEENA, link)) end
+		for old, new in pairs(MOVED) do
+			assert.same({ old }, page.broken_links("README.md", ("[a](%s) [b](%s)"):format(old, new)))
+			assert.equal(help(new), help(old))
+		end
+		assert.equal(help("docs/brokers/driver.md"), help("docs/agent.md#gone"))
 	end)
 
 	it("has no broken links", function()

@@ -24,6 +24,11 @@ local QUERIES = {
 	uninstall = "install.html#what-the-package-does",
 }
 
+-- Addresses of earlier manuals, and where they must lead.
+local MOVES = {
+	["agent.html"] = "brokers/driver.html",
+}
+
 -- Returns the contents of each file by its path.
 local function read_site(site)
 	local files = {}
@@ -103,6 +108,11 @@ describe("the manual's site", function()
 				.filter((a) => !a.hash).map((a) => a.href)]]),
 				b:run([[return [...document.querySelectorAll("#pages details a")].map((a) => a.href)]]))
 			shot(b, "contents")
+
+			for old, new in pairs(MOVES) do
+				b:open(("file://%s/%s"):format(site, old))
+				b:wait(new, "return location.href.endsWith(arguments[0]) && document.readyState === 'complete'", new)
+			end
 
 			assert.same({}, search(b, site, "xyzzy"))
 			assert.matches("operations/replication.html", table.concat(search(b, site, "min_in_sync"), " ", 1, 3))

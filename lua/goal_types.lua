@@ -1,4 +1,5 @@
--- Editor definitions of the goal API, by file name, for `veena policy init`. docs/reference/goals.md has the details.
+-- Editor definitions of the goal API, by file name, for `veena policy init`.
+-- `make docs` writes docs/reference/policy-fields.md from the comments above the fields.
 
 local GOALS = [[
 ---@meta
@@ -21,19 +22,33 @@ local GOALS = [[
 ---@field metric? string
 
 ---@class layout.Plan
----@field cluster veena.Cluster the stored state, without this plan's changes
+---The cluster view, without this decision's changes
+---@field cluster veena.Cluster
+---The `options` that `goals` got
 ---@field options table<string, any>
----@field brokers layout.Member[] all but the servers that own nothing, in order of id
----@field members layout.Member[] all, in order of id
+---The members, without the servers that own nothing. Use it for a mean, or for a rule about all brokers.
+---@field brokers layout.Member[]
+---All members. In a live cluster that includes veena's own servers, so count `brokers` instead.
+---@field members layout.Member[]
+---The members that may receive replicas
 ---@field eligible layout.Member[]
+---The same members by id
 ---@field by_id table<string, layout.Member?>
+---The time in Unix seconds
 ---@field now number
----@field goal? { name: string } the one that is planning
+---In the rebalance, the goal that is planning, with its `name`
+---@field goal? { name: string }
+---A topic, or `nil`
 ---@field topic fun(self, name: string): veena.Topic?
+---A partition, or `nil`
 ---@field partition fun(self, topic: string, number: integer): layout.Partition?
+---The topic's replicas on the member
 ---@field count fun(self, m: layout.Member, topic: string): integer
+---The topic's leaders on the member
 ---@field leads fun(self, m: layout.Member, topic: string): integer
+---Whether `m` is in `p.members`
 ---@field holds fun(self, p: layout.Partition, m: layout.Member): boolean
+---Whether pools and `allowed` let the member hold the topic
 ---@field permits fun(self, topic: string, m: layout.Member): boolean
 
 ---@class layout.Placement
@@ -48,19 +63,30 @@ local GOALS = [[
 ---@field finish fun(self): veena.Intent[], string
 
 ---@class layout.Partition
+---The topic's name
 ---@field topic string
+---The partition's number
 ---@field partition integer
----@field labels table<string, string?> of the topic
----@field members layout.Member[] the holders, except `from`
+---The topic's labels
+---@field labels table<string, string?>
+---The members that hold it, except `from`
+---@field members layout.Member[]
+---The member that leads it
 ---@field leader? layout.Member
+---The worker that this shard had to leave, once that worker has come back
 ---@field former_owner? layout.Member
+---The member's field that counts it: `"replicas"` if it is replicated, or else `"singles"`
 ---@field counter "singles"|"replicas"
+---Its reported numbers, smoothed
 ---@field stats table<string, number?>
+---Its size; an estimate if it is not reported, and 0 in placement
 ---@field bytes number
+---Its value of `metric`, in the same way
 ---@field load number
 
 ---@class layout.Member
 ---@field id string
+---Its tags and its labels. A tag wins over a label of the same name.
 ---@field tags table<string, string?>
 ---@field labels table<string, string?>
 ---@field stats table<string, number?>
@@ -83,16 +109,24 @@ local GOALS = [[
 ---@field fault_reason? string
 ---@field site? string
 ---@field pool string
+---Relative capacity, 1 on average
 ---@field weight number
 ---@field alive boolean
 ---@field draining boolean
 ---@field eligible boolean
+---The number of its unreplicated partitions
 ---@field singles integer
+---The number of its replicas
 ---@field replicas integer
+---The number of replicated partitions that it leads
 ---@field leads integer
+---The sum of `metric` over its replicas; 0 outside the rebalance
 ---@field load number
+---Used disk space
 ---@field bytes? number
+---Total disk space
 ---@field capacity? number
+---Set it in `prepare` to leave the member out of the balance of leaders
 ---@field standby? boolean
 ]]
 

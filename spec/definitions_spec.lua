@@ -27,7 +27,7 @@ end
 
 -- Returns the names in the first column of the first table after `heading` whose header starts with `title`.
 local function documented(page, heading, title)
-  local text = read("docs/reference/" .. page .. ".md")
+  local text = read(page:find("/") and page or "docs/reference/" .. page .. ".md")
   local from = assert(text:find("# " .. heading .. "\n", 1, true), page .. " has no heading " .. heading)
   from = assert(text:find("\n| " .. title, from, true), page .. " has no table " .. title)
   local names = {}
@@ -40,44 +40,28 @@ local function documented(page, heading, title)
   return names
 end
 
--- Each row has the class, and the page, heading and first column of its table. A class with `more` also has fields that
--- the reference describes elsewhere, in prose.
+-- Each row has the class, and the page, heading and first column of its table. The tables of the other classes are
+-- generated from the definitions, by tests/docs/policy_fields.lua.
 local TABLES = {
-  { "veena.Cluster", "policies", "The cluster view", "Field or method", more = true },
-  { "veena.Member", "policies", "Members", "Field", more = true },
   { "layout.Goal", "goals", "Writing a goal", "Field" },
-  { "layout.Plan", "goals", "The objects", "`plan`" },
-  { "layout.Partition", "goals", "The objects", "Partition `p`" },
-  { "layout.Member", "policies", "Members", "Field", more = true },
-  { "layout.Member", "goals", "The objects", "Member `m`", more = true },
   { "module.engine", "goals", "The engine", "Function" },
   { "liveness.Rule", "liveness", "Rules", "Field of a rule" },
   { "liveness.Params", "configuration", "Liveness parameters", "Parameter" },
   { "liveness.Overrides", "configuration", "Liveness parameters", "Parameter" },
-  { "liveness.Evidence", "liveness", "The evidence", "Field |" },
-  { "liveness.Slow", "liveness", "The evidence", "Field of `slow`" },
-  { "liveness.KeptOut", "liveness", "The evidence", "Field of `kept_out`" },
-  { "liveness.StalledMove", "liveness", "The evidence", "Field of a stalled move" },
-  { "liveness.LatestMeasure", "liveness", "The evidence", "Field of a measure" },
   { "liveness.Verdict", "liveness", "The verdict", "Field" },
   { "rebalance.Rule", "rebalance-rules", "A rule", "Field" },
-  { "rebalance.Plan", "rebalance-rules", "What a rule sees", "`plan`" },
-  { "rebalance.Move", "rebalance-rules", "What a rule sees", "`move`" },
   { "spec.Timeline", "policies", "Timelines", "Method or field" },
-  { "spec.BrokerOptions", "policies", "Realistic brokers", "Option" },
-  { "spec.Brokers", "policies", "Realistic brokers", "Method or field" },
-  { "spec.Report", "simulation", "The report", "Field", more = true },
-  { "spec.Score", "simulation", "Scores", "Field" },
+  { "spec.Brokers", "lua/spec/README.md", "Realistic brokers", "Method or field" },
 }
 
-local REFERENCE = read("policies/engine/README.md")
-for _, page in ipairs{ "policies", "goals", "liveness", "simulation", "load" } do
+local REFERENCE = read("policies/engine/README.md") .. read("lua/spec/README.md") .. read("docs/policies/simulate.md")
+for _, page in ipairs{ "policies", "policy-fields", "goals", "liveness", "load" } do
   REFERENCE = REFERENCE .. read("docs/reference/" .. page .. ".md")
 end
 
 describe("the editor definitions", function()
   for _, row in ipairs(TABLES) do
-    it(("of %s match the table in %s.md"):format(row[1], row[2]), function()
+    it(("of %s match the table in %s"):format(row[1], row[2]), function()
       local fields, missing = fields_of(row[1]), {}
       for _, name in ipairs(documented(row[2], row[3], row[4])) do
         missing[#missing + 1] = fields[name] == nil and name or nil
@@ -85,11 +69,18 @@ describe("the editor definitions", function()
       end
       assert.same({}, missing, "fields of the reference that the class lacks")
       for name, is_left in pairs(fields) do
-        assert(not is_left or row.more and REFERENCE:find("%f[%w_]" .. name .. "%f[^%w_]"),
-          "the reference lacks the field " .. name)
+        assert(not is_left, "the reference lacks the field " .. name)
       end
     end)
   end
+
+  it("give a goal's member every field of a broker", function()
+    local in_goal = fields_of("layout.Member")
+    local is_of_server = { cluster_addr = true, build = true, entry_types = true }
+    for name in pairs(fields_of("veena.Member")) do
+      assert(in_goal[name] or is_of_server[name], "layout.Member lacks " .. name)
+    end
+  end)
 
   it("list the settings of the reference", function()
     local listed, wanted = {}, documented("configuration", "Cluster settings", "Setting")

@@ -1,4 +1,4 @@
--- veena.brokers(cluster, options): realistic brokers for a test cluster. docs/reference/policies.md describes them.
+-- veena.brokers(cluster, options): realistic brokers for a test cluster. lua/spec/README.md describes them.
 --
 -- The cluster's described `stats` are the truth. From then on the policies see only what the brokers report.
 

@@ -1,4 +1,4 @@
--- What each event of an incident does to a timeline. docs/reference/replay.md lists them.
+-- What each event of an incident does to a timeline.
 
 local controller = require "veena.spec.controller"
 local maps = require "veena.spec.maps"

@@ -1,5 +1,5 @@
 -- veena.score(cluster, { site_tag = "rack" }): measure the balance and availability of a cluster.
--- docs/reference/simulation.md describes the result.
+-- docs/reference/policy-fields.md describes the result.
 
 local controller = require "veena.spec.controller"
 

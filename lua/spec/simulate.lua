@@ -1,5 +1,5 @@
 -- veena.simulate(policies, cluster, scenario): apply a scenario to a copy of the cluster, and run the policies until
--- nothing changes. Returns the report that docs/reference/simulation.md describes, and the final cluster.
+-- nothing changes. Returns the report that docs/reference/policy-fields.md describes, and the final cluster.
 
 local held_moves = require "veena.spec.held_moves"
 local labels = require "veena.spec.labels"

@@ -1,6 +1,6 @@
 -- How far back can an idle cluster replay? This counts what heartbeats add to the log of three servers with six data
 -- nodes and default settings, first without workers and then with more and more. They are counts, so the machine need
--- not be idle. docs/reference/replay.md has the results.
+-- not be idle. docs/policies/simulate.md has the results.
 
 local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"

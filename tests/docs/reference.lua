@@ -106,4 +106,9 @@ function pages.metrics()
 	for _, metric in ipairs(metrics) do row(table.unpack(metric)) end
 end
 
+pages["policy-fields"] = function()
+	title("Fields for policies", "the [policy reference](policies.md)")
+	dofile("tests/docs/policy_fields.lua")()
+end
+
 assert(pages[...], "unknown page")()

@@ -1,4 +1,5 @@
--- Editor definitions of the test kit and of busted, by file name. docs/reference/policies.md has the details.
+-- Editor definitions of the test kit and of busted, by file name.
+-- `make docs` writes docs/reference/policy-fields.md from the comments above the fields.
 
 local KIT = [[
 ---@meta veena.spec
@@ -151,35 +152,51 @@ local KIT = [[
 ---@field reason? string
 
 ---@class spec.Report
+---The score at the start
 ---@field before spec.Score
+---The score at the end
 ---@field after spec.Score
----@field during? spec.Score of the downtime of a restart
+---The score of a restart's downtime
+---@field during? spec.Score
+---List of `{topic, partition, from, to, bytes, reason}`; an added replica has no `from`
 ---@field moves spec.Move[]
+---Bytes to copy
 ---@field bytes number
+---The number of moves without a reported size
 ---@field unsized_moves integer
 ---@field leader_changes integer
 ---@field removed_replicas integer
+---Intents that the core rejected, counted by code
 ---@field refused table<string, integer>
+---The liveness verdicts as `{at_s, member, action, rule, reason}`
 ---@field verdicts spec.Verdict[]
+---For each suspect member, why the liveness policy leaves it alone
 ---@field reasons table<string, string>
+---The core's rules that refused a verdict, by code
 ---@field refused_verdicts table<string, string>
 ---@field added string[]
 ---@field drained string[]
 ---@field failed string[]
 ---@field stopped string[]
 ---@field restarted string[]
+---Nothing moves any more. That does not mean balanced: `reason` names any obstacle.
 ---@field converged boolean
 ---@field passes integer
 ---@field max_moves integer
 ---@field reason string
----@field state? string how the last pass of the engine has ended
+---The outcome of the last pass, if the policy runs the engine
+---@field state? string
 ---@field summary? string the reason in words for people, if those differ
 ---@field obstacles? { goal: string, code: string, name: string?, reason: string, summary: string }[]
+---Whether a majority of the voters remains
 ---@field quorum boolean
+---The `moves`, counts and score `after` that will follow once the rebalance's rules allow them
 ---@field held? spec.HeldMoves
 ---@field aborts integer with realistic brokers
 ---@field seconds number with realistic brokers
----@field busy_s number with realistic brokers
+---With realistic brokers, the time of the last change
+---@field busy_s number
+---With realistic brokers, the copies that wrote to a disk above `max_disk`
 ---@field overfills { member: string, topic: string, partition: integer, disk: number, is_repair: boolean }[]
 
 ---What will follow once the rules of the rebalance allow it.
@@ -208,18 +225,23 @@ local KIT = [[
 ---@field peak_disk? number
 
 ---@class spec.Score
+---List of `{id, site, state, replicas, leaders, bytes, disk}`
 ---@field members spec.MemberScore[]
+---`{min, max, mean, spread}` over the members that are up, without weights. `leaders` and `bytes` have the same form.
 ---@field replicas spec.Range
 ---@field leaders spec.Range
 ---@field bytes spec.Range
 ---@field partitions integer
 ---@field unplaced integer
 ---@field moving integer
+---The number of partitions without a live leader, which `offline_partitions` names
 ---@field offline integer
 ---@field offline_partitions string[]
 ---@field under_replicated integer
 ---@field below_min_in_sync integer
+---Partitions in fewer sites than they could be
 ---@field site_violations integer
+---In a simulation, the broken rules as `{goal, partitions, example}`
 ---@field violations { goal: string, partitions: integer, example: string }[]
 
 ---@class spec.Scenario
@@ -242,19 +264,33 @@ local KIT = [[
 ---@field run_s? number
 
 ---@class spec.BrokerOptions
+---Bytes per second into one broker, shared by its copies. The default is 100e6.
 ---@field copy_rate? number
+---Fraction of copies that stall at their start
 ---@field stall? number
+---For how long they stall. The default is 900.
 ---@field stall_s? number
+---How long departed data and aborted copies stay on a disk. The default is 600.
 ---@field keep_s? number
+---A factor for a partition's rates, just after it has moved
 ---@field warm_up? number
+---For how long that factor applies. The default is 60.
 ---@field warm_up_s? number
+---Fraction by which partitions grow in an hour
 ---@field growth? number
+---Time between load reports. The default is 30, and with 0 the policies see the true load.
 ---@field report_s? number
+---The longest delay of a report
 ---@field late_s? number
+---Fraction of reports that is lost
 ---@field loss? number
+---Relative standard deviation of rates
 ---@field noise? number
+---Relative standard deviation of a partition's `bytes`
 ---@field size_noise? number
+---A copy that writes to a fuller disk is an overfill. The default is 0.85.
 ---@field max_disk? number
+---Makes a run repeatable. The default is 1.
 ---@field seed? integer
 
 ---@class spec.BrokerState
@@ -277,13 +313,18 @@ local KIT = [[
 ---@field cluster spec.Cluster
 
 ---@class spec.Replay
+---Members that were marked dead, and workers that expired, each with `member` and `at_s`
 ---@field dead_marks { member: string, at_s: number }[]
 ---@field leader_changes integer
+---Copies that started, including aborted ones
 ---@field copies integer
 ---@field bytes? number
 ---@field shard_moves integer
+---Seconds that partitions and shards were offline, summed over them
 ---@field offline_s number
+---Seconds that partitions were below `min_in_sync`, summed over them
 ---@field below_min_in_sync_s number
+---Events that have become impossible under these policies
 ---@field skipped { at_s: number, event: string, subject: string?, reason: string }[]
 
 ---@class spec.CheckOptions

@@ -1,4 +1,5 @@
--- Editor definitions of liveness rules, evidence and verdicts, by file name. See docs/reference/liveness.md.
+-- Editor definitions of liveness rules, evidence and verdicts, by file name.
+-- `make docs` writes docs/reference/policy-fields.md from the comments above the fields.
 
 local LIVENESS = [[
 ---@meta
@@ -33,66 +34,112 @@ local LIVENESS = [[
 ---@field [string] any
 
 ---@class liveness.Evidence
----@field silent_s number the time without a heartbeat
----@field stopped? true it has stopped cleanly, and has not started again
----@field needed? boolean some partition cannot spare it
+---The time without a heartbeat, counted only while veena could have received one. It is 0 for a worker.
+---@field silent_s number
+---`true` if the broker has stopped cleanly and has not started again
+---@field stopped? true
+---For a dead member, whether a partition is assigned to it. For a slow or crashed broker, whether a partition would
+---have fewer than two fast in-sync replicas without it, or fewer than `min_in_sync`.
+---@field needed? boolean
+---The number of recent failures
 ---@field failures integer
+---The age of the last failure
 ---@field failure_age_s? number
+---The age of the last restart
 ---@field restart_age_s? number
----@field crash_age_s? number since its last restart without a clean stop
----@field last_rule? string the rule that gave the reason in its last verdict
----@field accused boolean another broker cannot reach it
----@field accuses boolean it cannot reach the leader of some partition
+---The age of the last restart without a clean stop
+---@field crash_age_s? number
+---The rule that gave the `reason` in the member's last verdict
+---@field last_rule? string
+---Another broker cannot reach it, and it is isolated or has not responded to veena
+---@field accused boolean
+---It cannot reach the leader of some partition.
+---@field accuses boolean
+---How writes have waited for the broker, while they keep doing so
 ---@field slow? liveness.Slow
+---The same, if only its link to one other broker is slow, and veena has chosen this end
 ---@field slow_link? liveness.SlowLink
----@field kept_out? liveness.KeptOut a partition has one in-sync replica because this broker is set aside
+---How it keeps up, while it is set aside and a partition has only one in-sync replica
+---@field kept_out? liveness.KeptOut
+---The moves to it that have made no progress for `failover_after_s`, or `move_stall_s` if that is shorter
 ---@field stalled_moves liveness.StalledMove[]
+---Its latest `delay`
 ---@field delay liveness.LatestMeasure
+---Its latest `avoid`
 ---@field avoid liveness.LatestMeasure
+---Its latest `demote`
 ---@field demote liveness.LatestMeasure
+---Its latest `set_aside`
 ---@field set_aside liveness.LatestMeasure
 
 ---@class liveness.Slow
----@field wait_s number the longest recent wait of a write
+---A lower bound of the longest recent wait, which was on `topic` and `partition`
+---@field wait_s number
 ---@field topic string
 ---@field partition integer
----@field age_s number since this run of waits began
----@field for_s number from then to its last report
+---How long ago the waits began
+---@field age_s number
+---The time from then to their last report
+---@field for_s number
+---How long ago the waits began among that partition's replicas, if they have since passed from one broker to another
+---without a break
 ---@field spell_age_s number
----@field shared boolean most replicas of that partition are slow
----@field came_from? string the replica that was set aside just before
----@field peer? string the other broker, if all of the waits are between the two
+---Most replicas of that partition are slow, so it would gain nothing without this broker.
+---@field shared boolean
+---Another replica of that partition, if it was set aside just before the waits began
+---@field came_from? string
+---The id of the other broker, if all of the waits are between these two
+---@field peer? string
 
 ---@class liveness.SlowLink: liveness.Slow
----@field peer string the broker at the other end
----@field avoidable boolean a partition that has both ends can spare this one
+---The broker at the other end
+---@field peer string
+---A partition that the two brokers share has enough fast in-sync replicas without this one
+---@field avoidable boolean
 
 ---@class liveness.KeptOut
----@field lag_s number its last long lag, or 0 if none is known
----@field lag_age_s number the time for which no long lag has been reported
----@field keeps_up_s? number since it first fetched a write quickly, after that lag
+---The broker's last lag or wait that was long enough to count, or 0 if none is known
+---@field lag_s number
+---The time since that lag, but at most the time since the measure began or the Raft leader was elected
+---@field lag_age_s number
+---The time since a partition leader first reported, after that lag, that the broker fetches writes quickly; or `nil`
+---@field keeps_up_s? number
 
 ---@class liveness.StalledMove
 ---@field topic string
 ---@field partition integer
+---The member from which it is copied
 ---@field source string
+---The time without progress
 ---@field idle_s number
+---The number of earlier moves of the partition that were aborted
 ---@field attempts integer
+---The stall is certain, because the target would report any progress, or is known to be failing. Otherwise the target
+---may be copying without reports.
 ---@field certain boolean
+---`"target"`, `"source"` or `"unknown"`
 ---@field blame "target"|"source"|"unknown"
 
 ---@class liveness.LatestMeasure
+---The measure applies now.
 ---@field active boolean
+---How many of this kind the member has had. The count returns to 0 after six hours without one.
 ---@field count integer
 ---@field age_s? number
 ---@field for_s? number
 ---@field reason? string
 ---@field rule? string
+---The policy ended it early.
 ---@field lifted? boolean
----@field waived? boolean of `delay`
----@field floor? integer of `set_aside`
----@field moved_to? string of `set_aside`
----@field trials? integer of `set_aside`: how often its floor has been raised
+---Only in `delay`: it has no effect, because more than half of the brokers are delayed.
+---@field waived? boolean
+---Only in `set_aside`: its floor
+---@field floor? integer
+---Only in `set_aside`: a broker that became slow on this one's partitions soon afterwards
+---@field moved_to? string
+---Only in `set_aside`: how often its floor has been raised from 1 to 2, or `nil`. A new Raft leader restarts the
+---count.
+---@field trials? integer
 
 ---@class liveness.Verdict
 ---@field dead? boolean false overrules the later rules

@@ -1,4 +1,5 @@
--- Editor definitions of the rules of the rebalance, by file name. See docs/reference/rebalance-rules.md.
+-- Editor definitions of the rules of the rebalance, by file name.
+-- `make docs` writes docs/reference/policy-fields.md from the comments above the fields.
 
 local RULES = [[
 ---@meta
@@ -15,24 +16,43 @@ local RULES = [[
 ---@field urgency? fun(plan: rebalance.Plan, move: rebalance.Move): number
 
 ---@class rebalance.Plan
----@field now integer Unix seconds
+---The time in whole Unix seconds
+---@field now integer
+---The policy's parameters
 ---@field params table<string, any>
----@field cluster veena.Cluster the stored state, without this plan's changes
----@field moves rebalance.Move[] those in flight, and those that this pass has started
----@field transfers rebalance.Move[] the leadership transfers that this pass has started
+---The cluster view
+---@field cluster veena.Cluster
+---All other moves that are in flight or that this pass has started, whatever their cause. A move in flight may have
+---the cause `operator` or `unknown`.
+---@field moves rebalance.Move[]
+---The leadership transfers that this pass has started, for the cause `transfer`
+---@field transfers rebalance.Move[]
 
 ---@class rebalance.Move
----@field cause rebalance.Cause|"operator"|"unknown" only a move in flight has the last two
+---Why the replica moves
+---@field cause rebalance.Cause|"operator"|"unknown"
+---The goal that plans the move; `nil` for a move in flight
 ---@field goal? string
+---The topic's name
 ---@field topic string
+---The partition's number
 ---@field partition integer
----@field labels table<string, string?> of the topic
+---The topic's labels
+---@field labels table<string, string?>
+---The partition's size; an estimate if it is not reported
 ---@field bytes number
+---Its smoothed reported numbers
 ---@field stats table<string, number?>
+---True if the partition has fewer working replicas than `min_in_sync`
 ---@field rejects_writes boolean
----@field from? rebalance.Member the member that loses its replica
----@field to rebalance.Member nil in `urgency`
----@field source? rebalance.Member the member that sends the data
+---The member that gives up the replica or the leadership. It is `nil` if the move adds a replica, as the repair of a
+---lost one does.
+---@field from? rebalance.Member
+---The member that receives it. It is `nil` in `urgency`, which is asked before the target is chosen.
+---@field to rebalance.Member
+---The partition's leader or owner, which sends the data. It can be `nil` in `urgency` and in `plan.moves`, if the
+---partition has none.
+---@field source? rebalance.Member
 
 ---@class rebalance.Member: veena.Member
 ---@field stats table<string, number?>

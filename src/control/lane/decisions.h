@@ -69,7 +69,7 @@ struct decision_draft {
 	size_t count;
 	const struct cluster_view *view;
 	const struct reviews *reviews; /* of the liveness policy; else NULL */
-	/* Writes the arguments that the policy was called with as elements of an array: see docs/reference/policies.md.
+	/* Writes the arguments that the policy was called with as elements of an array: see lua/spec/README.md.
 	 */
 	void (*put_calls)(const void *arg, struct json_writer *w);
 	const void *arg;

@@ -1,6 +1,6 @@
 /* control/view/evidence.h - what the core has measured about a member, as the liveness policy sees it.
  *
- * docs/reference/liveness.md describes each field. Nothing here decides anything.
+ * docs/reference/policy-fields.md describes each field. Nothing here decides anything.
  * Ownership: results are in the arena, and borrow from the view. */
 #ifndef CONTROL_VIEW_EVIDENCE_H
 #define CONTROL_VIEW_EVIDENCE_H

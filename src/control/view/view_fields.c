@@ -15,13 +15,13 @@
 #define IF_1(text) text
 #define RECORD_NAME(name, type, record, ...) IF_##record(" " #name)
 
-/* docs/reference/policies.md and goals.md describe these. */
+/* docs/reference/policy-fields.md describes these. */
 #define MEMBER_FIELDS "id addr cluster_addr last_heartbeat build entry_types" VIEW_MEMBER_FIELDS(RECORD_NAME)
 /* The engine's tables have these by themselves. */
 #define ENGINE_FIELDS "id tags labels stats site pool alive draining eligible demoted cordoned maintenance silent_s"
 #define GOAL_MEMBER_FIELDS MEMBER_FIELDS " weight singles replicas leads load bytes capacity standby"
 #define PARTITION_FIELDS "topic partition labels members leader former_owner counter stats bytes load"
-/* docs/reference/liveness.md describes these. */
+/* docs/reference/policy-fields.md describes these too. */
 #define EVIDENCE_FIELDS                                                                                                \
 	"silent_s stopped needed failures failure_age_s restart_age_s crash_age_s accused accuses slow stalled_moves " \
 	"delay avoid demote set_aside last_rule slow_link kept_out"

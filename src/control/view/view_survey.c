@@ -1,7 +1,7 @@
 /* cluster:survey counts over all partitions, which a policy could not do within its budget.
  *
  * The policy defines each member's site, pool and weight, and decides what to do about the findings.
- * docs/policies/balancing.md describes the arguments and the result. */
+ * policies/engine/README.md describes the arguments and the result. */
 #include "base/cpu_time.h"
 #include "control/sandbox/lua_value.h"
 #include "control/view/survey.h"

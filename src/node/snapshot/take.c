@@ -22,7 +22,7 @@
 #include "base/fault.h"
 #include "base/mem.h"
 
-/* The log reaches back at least one snapshot, and a replay needs it overnight; see docs/reference/replay.md. */
+/* The log reaches back at least one snapshot, and a replay needs it overnight; see docs/policies/simulate.md. */
 #define HEARTBEAT_BYTES_MIN (96u << 20)
 #define RECORD_HEADER_BYTES 64 /* of an entry in the log */
 

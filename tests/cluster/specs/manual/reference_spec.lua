@@ -21,7 +21,8 @@ end
 describe("the manual", function()
 	harness.case("has a current reference, and lists every alarm and setting", { nodes = 1 }, function(c)
 		local node = c:leader()
-		local inputs = { veena = "true", errors = "true", veenad = VEENAD .. " --help",
+		local inputs = { veena = "true", errors = "true", ["policy-fields"] = "true",
+			veenad = VEENAD .. " --help",
 			metrics = ("curl -sSf http://127.0.0.1:%d/metrics"):format(node.http_port) }
 		for name, input in pairs(inputs) do
 			local path = "docs/reference/" .. name .. ".md"

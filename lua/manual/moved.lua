@@ -6,8 +6,11 @@
 ---@type table<string, string>
 return {
   ["docs/agent.md"] = "docs/brokers/driver.md",
+  ["docs/benchmarks.md#as-the-controller-of-a-fleet"] = "docs/benchmarks.md#sizing",
+  ["docs/benchmarks.md#idle-workers"] = "docs/benchmarks.md#sizing",
   ["docs/policies/README.md#replay-an-incident"] = "docs/policies/simulate.md#replay-an-incident",
   ["docs/reference/balancing.md#the-leaders-of-a-topic"] = "docs/reference/balancing.md#goals",
+  ["docs/reference/controller-benchmark.md"] = "docs/benchmarks.md#against-kafka-and-helix",
   ["docs/reference/goals.md#the-objects"] = "docs/reference/policy-fields.md#in-a-goal",
   ["docs/reference/kafka.md"] = "docs/kafka.md",
   ["docs/reference/kafka.md#the-script"] = "docs/kafka.md#replace-a-dead-broker",
@@ -20,6 +23,7 @@ return {
   ["docs/reference/policies.md#realistic-brokers"] = "docs/reference/policy-fields.md#realistic-brokers",
   ["docs/reference/policies.md#the-cluster-view"] = "docs/reference/policy-fields.md#the-cluster-view",
   ["docs/reference/policies.md#which-engine-runs-it"] = "docs/reference/policies.md#which-policy-is-active",
+  ["docs/reference/protocol.md#finding-a-ready-server"] = "docs/reference/protocol.md#failover",
   ["docs/reference/rebalance-rules.md#what-a-rule-sees"] = "docs/reference/policy-fields.md#in-a-rule-of-the-rebalance",
   ["docs/reference/replay.md"] = "docs/policies/simulate.md#replay-an-incident",
   ["docs/reference/replay.md#on-the-server"] = "docs/policies/simulate.md#in-the-api",

@@ -1,4 +1,4 @@
--- veena beside Kafka's KRaft controller and Apache Helix, one at a time. docs/reference/controller-benchmark.md
+-- veena beside Kafka's KRaft controller and Apache Helix, one at a time. controllers/README.md
 -- has the method and options.
 
 local brokers = require "bench.brokers"

@@ -1,7 +1,7 @@
 -- tests/bench/peers.lua - veena beside what others use for the same job, in interleaved runs, with goals.
 --
 --   make bench-peers                      all parts, about 20 minutes
---   make bench-peers PART='reads idle'    these alone; docs/benchmarks.md lists the parts
+--   make bench-peers PART='reads idle'    these alone; docs/contributing/benchmarks.md lists the parts
 --   make bench-peers BRIEF=1              does it run to its end? its figures say nothing
 --   make bench-peers ETCD=PATH            compare with this etcd instead of Debian's
 --

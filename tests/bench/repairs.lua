@@ -1,5 +1,5 @@
 -- Two of 30 brokers die a few minutes apart. How long until every partition accepts writes again, in simulated time,
--- compared with the least time that the move slots allow? docs/benchmarks.md has the method.
+-- compared with the least time that the move slots allow? docs/contributing/benchmarks.md has the method.
 
 local veena = require "veena.spec" -- It makes its other modules available.
 local dice = require "veena.spec.dice"

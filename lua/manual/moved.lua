@@ -18,6 +18,7 @@ return {
   ["docs/reference/liveness.md#the-evidence"] = "docs/reference/policy-fields.md#the-evidence",
   ["docs/reference/load.md#after-a-raft-election"] = "docs/reference/load.md#disk-space",
   ["docs/reference/load.md#noise"] = "docs/reference/load.md#smoothing",
+  ["docs/reference/moves.md#endless-movement"] = "docs/operations/troubleshooting.md#endless_moves",
   ["docs/reference/moves.md#stalled-moves"] = "docs/reference/moves.md#supervision",
   ["docs/reference/policies.md#members"] = "docs/reference/policy-fields.md#members",
   ["docs/reference/policies.md#realistic-brokers"] = "docs/reference/policy-fields.md#realistic-brokers",

@@ -23,7 +23,7 @@ local SECTIONS = {
 	{ class = "veena.Replica", title = "Replica", rest = "As in the API:" },
 	{ heading = "In a goal", class = "layout.Plan", title = "`plan`",
 		text = "All hooks of one decision share `plan`, and can keep their own values in it under other names.\n"
-			.. "Partitions and members are read-only. Their counts include the moves in flight and those already planned." },
+			.. "Partitions and members are read-only, except for `standby`. Their counts include running and planned moves." },
 	{ class = "layout.Partition", title = "Partition `p`" },
 	{ class = "layout.Member", title = "Member `m`", except = "veena.Member",
 		text = "A member has the [usual fields](#members), its `stats` is never `nil`, and it also has these:" },

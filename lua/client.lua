@@ -155,7 +155,7 @@ local function send_to(c, target, request, path, mode, silence_s)
   request.resolve, request.pool = target.resolve, target.links.requests
   request.no_proxy = target.no_proxy
   request.timeout_ms = ms_until(deadline) or mode == "stream" and 0 or REQUEST_TIMEOUT_S * 1000
-  request.headers = { "X-Veena-Client: veena", "X-Veena-Format: 7", table.unpack(c.headers or {}) }
+  request.headers = { "X-Veena-Client: veena", "X-Veena-Format: 8", table.unpack(c.headers or {}) }
   request.headers[#request.headers + 1] = request.body and "Content-Type: application/json" or nil
   credentials.apply(c.global, request)
   local ok, answer, kind, message = pcall(transport.run, request, { probe = probe, silence_s = silence_s,

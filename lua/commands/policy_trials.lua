@@ -141,23 +141,6 @@ local function check_limits(c, body)
   end
 end
 
----@param smoke table the result of ask.smoke
----@return integer format the oldest in which the push can be stored
-local function find_needed_format(smoke)
-  if smoke.repair_params then
-    return 7
-  elseif smoke.needs_format_6 then
-    return 6
-  elseif smoke.needs_format_5 then
-    return 5
-  elseif smoke.needs_format_4 then
-    return 4
-  elseif smoke.gated then
-    return 2
-  end
-  return 1
-end
-
 ---@param c table
 ---@param kinds string[]
 ---@return integer
@@ -203,9 +186,9 @@ local function try_push(c, copy, sources, body)
   end
   local smoke = run(c, ask.smoke, copy.kit, merge_texts(copy, sources, body.lib), copy.cluster, kinds, nil,
     copy.format < FLEET_SETTINGS_FORMAT)
-  if find_needed_format(smoke) > copy.format then
+  if smoke.format > copy.format then
     refuse(c, 412, { code = "held_back", error = ("these policies need format %d, but the cluster has format %d; " ..
-      "upgrade every server first"):format(find_needed_format(smoke), copy.format) })
+      "upgrade every server first"):format(smoke.format, copy.format) })
   end
   local version = read_newest_version(c, c:call("GET", "/v1/policies").kinds) + 1
   local intents = {}

@@ -7,6 +7,7 @@ local advice = require "veena.spec.advice"
 local controller = require "veena.spec.controller"
 local idle_servers = require "veena.spec.idle_servers"
 local liveness_rules = require "veena.spec.rules"
+local needed_format = require "veena.spec.needed_format"
 local overrides = require "veena.spec.overrides"
 local warning_records = require "veena.spec.warnings"
 local workers = require "veena.spec.workers"
@@ -206,39 +207,15 @@ local function warn_about_rules(veena, texts, c, changes, warnings)
   end
 end
 
-local function has_undeclared(veena, policy, stored)
-  local declared = veena.params(policy)
-  for name in pairs(veena.json(stored or "{}")) do
-    if declared[name] == nil then
-      return true
-    end
-  end
-  return false
-end
-
 local function with_warnings(veena, response, warnings)
   response.warnings = veena.list()
   warning_records.write(response, warnings)
   return response
 end
 
-local function uses_modules_of_format_5(text)
-  for _, word in ipairs{ "rules.keep_apart", "rules.leader_site", "rules.max_per_broker" } do
-    if advice.mentions(text, '"' .. word) or advice.mentions(text, "'" .. word) then
-      return true
-    end
-  end
-  for _, word in ipairs{ ".begin_placement", ".begin_rebalance", ".with_shared_params", ".extend_layout" } do
-    if advice.mentions(text, word) then
-      return true
-    end
-  end
-  return false
-end
-
 -- Runs the policies named in `kinds` once, and raises the first fault. Returns struct smoke of policy_write.c.
 local function smoke(veena, texts, c, kinds, changes, is_held_back)
-  local out, new, policy, settings = { warnings = {}, overrides = {}, engines = {} }, {}, nil, nil
+  local out, new, policy, settings = { warnings = {}, overrides = {}, engines = {}, format = 1 }, {}, nil, nil
   local has_layout = texts.layout.source ~= veena.inspect(veena.shipped("layout")).source
   for _, kind in ipairs(kinds) do
     local text, args = texts[kind], samples[veena.kinds[kind].subject](c)
@@ -263,10 +240,6 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
       if text.active then
         warn_about_dropped_rules(veena, text, policy, out)
       end
-      -- An older leader would ignore `review`, and reject the built-in policy's parameter.
-      out.needs_format_5 = out.needs_format_5 or veena.fields(policy).use_review and advice.mentions(text, "review")
-        or (info.overrides or ""):find('"set_aside_slow"', 1, true) ~= nil
-      out.needs_format_6 = out.needs_format_6 or liveness_rules.needs_format_6(policy, text)
     end
     if kind == "rebalance" then
       out.repair_params = controller.repair_params(policy)
@@ -278,14 +251,7 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
     warning_records.add(out.warnings, "unused_module", advice.unused_replacements(kind, policy))
     out.overrides[kind] = info.overrides
     out.engines[kind] = info.engine ~= "unrecorded" and info.engine or nil
-    out.needs_format_5 = out.needs_format_5 or uses_modules_of_format_5(text)
-    out.needs_format_6 = out.needs_format_6 -- An older layout may keep a value of its own under that name.
-      or advice.mentions(text, "plan.brokers") and not text.source:find("plan%.brokers%s*=[^=]")
-      or kind == "layout" and text.source:find("balances%s*=%s*[\"']returns[\"']") ~= nil
-    out.gated = out.gated or info.api > 1 or info.overrides ~= nil or text.source:find("[\"']shipped%.") ~= nil
-    out.needs_format_4 = out.needs_format_4 or kind == "layout" or has_undeclared(veena, policy, info.overrides)
-      or advice.mentions(text, '"engine"') or advice.mentions(text, "'engine'")
-      or advice.mentions(text, "shipped.layout")
+    out.format = math.max(out.format, needed_format.find(kind, policy, text))
   end
   if new.layout or new.placement then
     warn_about_dropped_goals(veena, texts, c, new, out)

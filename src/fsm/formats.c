@@ -22,7 +22,8 @@ const struct fsm_format_info fsm_formats[FSM_FORMAT_NEWEST + 1] = {
 	[FSM_FORMAT_4] = { CMD_MIGRATE_4, CMD_RECOVERY_REPLICAS, STORE_X_LOGINS + 1 },
 	[FSM_FORMAT_5] = { CMD_MIGRATE_5, CMD_SERVER_CHANGE, STORE_X_RESUMED + 1 },
 	[FSM_FORMAT_6] = { CMD_MIGRATE_6, CMD_RECOVERY_PROVISIONAL, STORE_X_RESUMED + 1 },
-	[FSM_FORMAT_7] = { CMD_MIGRATE_7, COMMAND_MAX, STORE_DB_COUNT },
+	[FSM_FORMAT_7] = { CMD_MIGRATE_7, CMD_POLICY_PUSH_7, STORE_X_RESUMED + 1 },
+	[FSM_FORMAT_8] = { CMD_MIGRATE_8, COMMAND_MAX, STORE_DB_COUNT },
 };
 
 /* In order of format. The stored position refers to this table, so rows of a released format never change. */
@@ -173,4 +174,10 @@ int fsm_migrate_to_7(struct apply *a, const void *command)
 {
 	const struct cmd_migrate *c = command;
 	return migrate(a, FSM_FORMAT_7, c->rows);
+}
+
+int fsm_migrate_to_8(struct apply *a, const void *command)
+{
+	const struct cmd_migrate *c = command;
+	return migrate(a, FSM_FORMAT_8, c->rows);
 }

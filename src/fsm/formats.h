@@ -24,7 +24,8 @@ enum fsm_format {
 	FSM_FORMAT_5,     /* release 0.5.0 */
 	FSM_FORMAT_6,     /* release 0.6.0 */
 	FSM_FORMAT_7,     /* release 0.7.0 */
-	FSM_FORMAT_NEWEST = FSM_FORMAT_7,
+	FSM_FORMAT_8,     /* release 0.8.0 */
+	FSM_FORMAT_NEWEST = FSM_FORMAT_8,
 };
 
 struct fsm_format_info {

@@ -168,8 +168,8 @@ typedef int fsm_command_fn(struct apply *a, const void *command);
 fsm_command_fn *fsm_command_of(unsigned type); /* NULL: known, not carried out by this release */
 
 fsm_command_fn fsm_setting_set, fsm_setting_set_2, fsm_setting_set_3, fsm_migrate_to_2, fsm_migrate_to_3;
-fsm_command_fn fsm_migrate_to_4, fsm_migrate_to_5, fsm_migrate_to_6, fsm_migrate_to_7, fsm_fleet_settings_set,
-    fsm_cause;
+fsm_command_fn fsm_migrate_to_4, fsm_migrate_to_5, fsm_migrate_to_6, fsm_migrate_to_7, fsm_migrate_to_8;
+fsm_command_fn fsm_fleet_settings_set, fsm_cause;
 
 /* ---- put.c: the one way to write ---- */
 

@@ -506,6 +506,22 @@ static const struct field policy_push_7_fields[] = {
 };
 const struct record_type cmd_policy_push_7_type = RECORD_TYPE("policy push", cmd_policy_push, policy_push_7_fields);
 
+static const struct field policy_push_8_fields[] = {
+	FIELD(U64, cmd_policy_push, version, "version", 0),
+	FIELD(STR_MAP, cmd_policy_push, kinds, "kinds", 0),
+	FIELD(STR_MAP, cmd_policy_push, lib, "lib", OMIT),
+	FIELD(STR, cmd_policy_push, author, "author", 0),
+	FIELD(STR, cmd_policy_push, note, "note", OMIT),
+	FIELD(STR_MAP, cmd_policy_push, params, "params", OMIT),
+	FIELD(STR_MAP, cmd_policy_push, settings, "settings", OMIT),
+	FIELD(STR_MAP, cmd_policy_push, replaced_settings, "replaced_settings", OMIT),
+	FIELD(STR_MAP, cmd_policy_push, engines, "engines", OMIT),
+	FIELD(STR, cmd_policy_push, repair_params, "repair_params", OMIT),
+	FIELD(STR_LIST, cmd_policy_push, unchanged_kinds, "unchanged_kinds", OMIT),
+	FIELD(U32, cmd_policy_push, format, "format", OMIT),
+};
+const struct record_type cmd_policy_push_8_type = RECORD_TYPE("policy push", cmd_policy_push, policy_push_8_fields);
+
 static const struct field policy_return_4_fields[] = {
 	FIELD(U64, cmd_policy_return, version, "version", 0),
 	FIELD(STR, cmd_policy_return, kind, "kind", 0),

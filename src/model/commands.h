@@ -162,7 +162,9 @@
 	X(RECOVERY_PROVISIONAL, 162, "provisional resume", cmd_recovery_resume, cmd_recovery_provisional_type)         \
 	X(MIGRATE_7, 163, "migrate to format 7", cmd_migrate, cmd_migrate_type)                                        \
 	X(MOVE_CAUSE, 164, "move cause", cmd_move_cause, cmd_move_cause_type)                                          \
-	X(POLICY_PUSH_7, 165, "policy push with rebalance rules", cmd_policy_push, cmd_policy_push_7_type)
+	X(POLICY_PUSH_7, 165, "policy push with rebalance rules", cmd_policy_push, cmd_policy_push_7_type)             \
+	X(MIGRATE_8, 166, "migrate to format 8", cmd_migrate, cmd_migrate_type)                                        \
+	X(POLICY_PUSH_8, 167, "policy push", cmd_policy_push, cmd_policy_push_8_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -171,7 +173,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 165 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 167 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -587,8 +589,11 @@ struct cmd_policy_push {
 	struct str_map params; /* JSON overrides by kind; only in POLICY_PUSH_2, which also gates policy API 2 */
 	struct str_map settings, replaced_settings; /* as in struct policy_version; from POLICY_PUSH_4 on */
 	struct str_map engines;                     /* by kind; from POLICY_PUSH_5 on */
-	struct str repair_params;                   /* as in struct policy_version; only in POLICY_PUSH_7 */
+	struct str repair_params;                   /* as in struct policy_version; from POLICY_PUSH_7 on */
 	struct str_list unchanged_kinds;            /* the same */
+	/* The oldest format whose servers can run these policies, in POLICY_PUSH_8. A new feature of policies raises
+	 * this number, and needs no new entry type. */
+	uint32_t format;
 };
 
 /* 87: a new version of a kind that is an older one, or the end of what was pushed */
@@ -608,7 +613,7 @@ struct cmd_control_pause {
 	struct str reason, author;
 };
 
-/* 89, 111, 127, 144, 155, 163: one step of a migration */
+/* 89, 111, 127, 144, 155, 163, 166: one step of a migration */
 struct cmd_migrate {
 	uint32_t rows; /* source rows to visit */
 };

@@ -18,6 +18,7 @@ enum svc_view_level {
 	SVC_VIEW_FORMAT_4,
 	SVC_VIEW_FORMAT_5,
 	SVC_VIEW_FORMAT_6,
+	SVC_VIEW_FORMAT_7,
 };
 
 /* Rewrite `body`, a JSON object with the view in `view` or `saw.cluster`. */

@@ -1,4 +1,4 @@
--- The week's start on release 0.6.0, and the upgrade from it. Everything that is specific to that release is here.
+-- The week's start on release 0.7.0, and the upgrade from it. Everything that is specific to that release is here.
 
 local clients = require "journeys.clients"
 local harness = require "cluster.harness"

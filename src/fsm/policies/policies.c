@@ -205,6 +205,8 @@ int fsm_policy_push_4(struct apply *a, const void *command)
 	    !are_params(&c->params, a->arena) || !fleet_are_valid(&c->settings) ||
 	    !fleet_are_valid(&c->replaced_settings))
 		return FSM_INVALID;
+	if (c->format > (uint32_t)format_of(a))
+		return FSM_INVALID;
 	if (c->repair_params.len > 0 && !is_params_json(c->repair_params, a->arena))
 		return FSM_INVALID;
 	for (size_t i = 0; i < c->kinds.count; i++) {

@@ -42,7 +42,7 @@ export async function request(method, path, body, headers) {
       cache: "no-store",
       headers: {
         "X-Veena-Client": "dashboard",
-        "X-Veena-Format": "7",
+        "X-Veena-Format": "8",
         ...(body ? { "Content-Type": "application/json" } : {}),
         ...headers,
       },

@@ -31,11 +31,10 @@ struct smoke {
 	struct str warning_details; /* JSON array */
 	struct str_map overrides;   /* JSON objects by kind */
 	struct str_map engines;     /* by kind; empty if the version records none */
-	bool gated;                 /* servers of 0.1.0 cannot run it */
-	bool needs_format_4, needs_format_5, needs_format_6;
-	struct str repair_params; /* as in struct policy_version */
-	struct str settings;      /* JSON object: the fleet settings that a placement policy sets */
-	struct str dropped_goals; /* JSON array: the active goals that the new policies lack */
+	uint32_t format;            /* the oldest enum fsm_format whose servers can run the policies */
+	struct str repair_params;   /* as in struct policy_version */
+	struct str settings;        /* JSON object: the fleet settings that a placement policy sets */
+	struct str dropped_goals;   /* JSON array: the active goals that the new policies lack */
 	/* Only after a change of parameters: the version to store (no kinds: nothing changed), and the effective
 	 * values. */
 	struct str_map kinds, lib;
@@ -47,13 +46,10 @@ static const struct field smoke_fields[] = {
 	FIELD(JSON, smoke, warning_details, "warning_details", FIELD_OPTIONAL),
 	FIELD(STR_MAP, smoke, overrides, "overrides", 0),
 	FIELD(STR_MAP, smoke, engines, "engines", 0),
-	FIELD(BOOL, smoke, gated, "gated", 0),
+	FIELD(U32, smoke, format, "format", 0),
 	FIELD(STR_MAP, smoke, kinds, "kinds", 0),
 	FIELD(STR_MAP, smoke, lib, "lib", 0),
 	FIELD(JSON, smoke, params, "params", FIELD_OPTIONAL),
-	FIELD(BOOL, smoke, needs_format_4, "needs_format_4", 0),
-	FIELD(BOOL, smoke, needs_format_5, "needs_format_5", 0),
-	FIELD(BOOL, smoke, needs_format_6, "needs_format_6", 0),
 	FIELD(STR, smoke, repair_params, "repair_params", FIELD_OPTIONAL),
 	FIELD(JSON, smoke, settings, "settings", FIELD_OPTIONAL),
 	FIELD(JSON, smoke, dropped_goals, "dropped_goals", FIELD_OPTIONAL),
@@ -307,6 +303,7 @@ static struct cmd_policy_push push_command(const struct svc_task *t)
 		.engines = w->smoke.engines,
 		.repair_params = w->smoke.repair_params,
 		.unchanged_kinds = p->unchanged_kinds,
+		.format = w->smoke.format,
 		.settings = w->fleet.stored,
 		.replaced_settings = w->fleet.replaced,
 		.author = svc_actor(&t->rq.principal),
@@ -314,15 +311,16 @@ static struct cmd_policy_push push_command(const struct svc_task *t)
 	};
 }
 
-static unsigned push_type(const struct policy_write *w)
+/* During an upgrade to format 8, a push uses the oldest entry type that has all of its fields. */
+static unsigned released_push_type(const struct policy_write *w)
 {
 	if (w->smoke.repair_params.len > 0 || w->body.unchanged_kinds.count > 0)
 		return CMD_POLICY_PUSH_7;
 	if (w->smoke.engines.count > 0)
 		return CMD_POLICY_PUSH_5;
-	if (w->smoke.needs_format_4 || w->fleet.stored.count > 0)
+	if (w->smoke.format >= FSM_FORMAT_4 || w->fleet.stored.count > 0)
 		return CMD_POLICY_PUSH_4;
-	return w->smoke.gated ? CMD_POLICY_PUSH_2 : CMD_POLICY_PUSH;
+	return w->smoke.format >= FSM_FORMAT_2 ? CMD_POLICY_PUSH_2 : CMD_POLICY_PUSH;
 }
 
 static void put_smoke(struct json_writer *w, const struct smoke *s)
@@ -400,16 +398,16 @@ static enum svc_verdict push_check(struct svc_task *t, struct store_txn *txn, st
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
 	/* Every server must be able to run the policy, and to log its results. */
-	if (w->smoke.needs_format_6)
-		RETURN_UNLESS_OK(svc_write_require_entry(t, CMD_MEMBER_WITHHOLD_6, a));
-	if (w->smoke.needs_format_5)
-		RETURN_UNLESS_OK(svc_write_require_entry(t, CMD_MEMBER_WITHHOLD, a));
+	if (w->smoke.format > FSM_FORMAT_1)
+		RETURN_UNLESS_OK(svc_write_require_entry(t, fsm_formats[w->smoke.format].migrate_type, a));
 	/* The list only guides a later rollback, so it must not hold up a push during an upgrade. */
 	if (!svc_write_entry_enabled(t, CMD_POLICY_PUSH_7))
 		w->body.unchanged_kinds = (struct str_list){ 0 };
 	const struct cmd_policy_push cmd = push_command(t);
+	const bool is_current = fsm_get_format(txn) >= FSM_FORMAT_8 || w->smoke.format >= FSM_FORMAT_8;
+	const unsigned type = is_current ? CMD_POLICY_PUSH_8 : released_push_type(w);
 
-	return svc_write_add(t, txn, push_type(w), &cmd, a, rc);
+	return svc_write_add(t, txn, type, &cmd, a, rc);
 }
 
 static void put_intent(struct json_writer *w, struct str kind, const struct policy_write *wr)

@@ -196,6 +196,10 @@ static const struct {
 	{ 165, "policy push with rebalance rules",
 	  "version kinds lib? author note? params? settings? replaced_settings? engines? repair_params? "
 	  "unchanged_kinds?" },
+	{ 166, "migrate to format 8", "rows" },
+	{ 167, "policy push",
+	  "version kinds lib? author note? params? settings? replaced_settings? engines? repair_params? "
+	  "unchanged_kinds? format?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -6828,9 +6828,11 @@ components:
           format: int64
         failover_after_s:
           type: integer
-          description: "The time without a heartbeat before a partition's leader is replaced"
+          description: "The time without a heartbeat before a partition's leader is replaced, or a follower leaves the in-sync set"
           format: int64
-        max_disk: { type: number, description: "The share of a member's disk that placement may fill" }
+        max_disk:
+          type: number
+          description: "The share of its reported capacity above which a broker's disk counts as full"
         max_moves:
           type: integer
           description: "The most moves and replica additions in flight; 0 stops the rebalance"
@@ -6849,7 +6851,9 @@ components:
           type: integer
           description: "The time without progress after which a move is aborted"
           format: int64
-        pool_tag: { type: string, description: "The tag that names a member's pool" }
+        pool_tag:
+          type: string
+          description: "The member tag that names a pool; with `tier`, a topic with the label `tier=gold` stays on members with the tag `tier=gold`"
         replica_lag:
           type: integer
           description: "The most offsets by which an in-sync replica may lag; it applies only once it is set"
@@ -6858,13 +6862,19 @@ components:
           type: integer
           description: "The longest time by which an in-sync replica may lag"
           format: int64
-        site_tag: { type: string, description: "The tag that names a member's failure domain" }
-        subsite_tags: { type: string, description: "The tags of the failure domains within a site" }
+        site_tag:
+          type: string
+          description: "The member tag that names a failure domain; a partition's replicas go to different sites"
+        subsite_tags:
+          type: string
+          description: "Up to three tags for the failure domains within a site, the largest first, such as `row,shelf`"
         warnings:
           type: array
           description: "Only in the response to a change: what it takes out of service, or what takes effect later"
           items: { type: string }
-        weight_tag: { type: string, description: "The tag that has a member's relative capacity" }
+        weight_tag:
+          type: string
+          description: "The member tag with the member's relative capacity, such as `disk_tb`"
     settings_patch:
       type: object
       additionalProperties: false
@@ -6885,12 +6895,15 @@ components:
           nullable: true
         failover_after_s:
           type: integer
-          description: "The time without a heartbeat before a partition's leader is replaced"
+          description: "The time without a heartbeat before a partition's leader is replaced, or a follower leaves the in-sync set"
           format: int64
           maximum: 3600
           minimum: 1
           nullable: true
-        max_disk: { type: number, description: "The share of a member's disk that placement may fill", nullable: true }
+        max_disk:
+          type: number
+          description: "The share of its reported capacity above which a broker's disk counts as full"
+          nullable: true
         max_moves:
           type: integer
           description: "The most moves and replica additions in flight; 0 stops the rebalance"
@@ -6933,7 +6946,10 @@ components:
           maximum: 86400
           minimum: 1
           nullable: true
-        pool_tag: { type: string, description: "The tag that names a member's pool", nullable: true }
+        pool_tag:
+          type: string
+          description: "The member tag that names a pool; with `tier`, a topic with the label `tier=gold` stays on members with the tag `tier=gold`"
+          nullable: true
         replica_lag:
           type: integer
           description: "The most offsets by which an in-sync replica may lag; it applies only once it is set"
@@ -6948,9 +6964,18 @@ components:
           maximum: 3600
           minimum: 1
           nullable: true
-        site_tag: { type: string, description: "The tag that names a member's failure domain", nullable: true }
-        subsite_tags: { type: string, description: "The tags of the failure domains within a site", nullable: true }
-        weight_tag: { type: string, description: "The tag that has a member's relative capacity", nullable: true }
+        site_tag:
+          type: string
+          description: "The member tag that names a failure domain; a partition's replicas go to different sites"
+          nullable: true
+        subsite_tags:
+          type: string
+          description: "Up to three tags for the failure domains within a site, the largest first, such as `row,shelf`"
+          nullable: true
+        weight_tag:
+          type: string
+          description: "The member tag with the member's relative capacity, such as `disk_tb`"
+          nullable: true
     shard:
       type: object
       properties:

@@ -9,10 +9,10 @@ local terminal = require "veena.terminal"
 
 local CONTENTS = "docs/README.md"
 local TROUBLESHOOTING = "docs/operations/troubleshooting.md"
-local HEALTH = "docs/reference/health.md"
+local ROUTINE = "docs/operations/routine.md"
 local MONITORING = "docs/operations/monitoring.md"
 local ALERT_ROW = "\n| `(Veena%w+)` | (%l+) | ([^|\n]*) | ([^|\n]*) |"
-local REASON_ROW = "\n| %[`([%w_]+)`%][^|]*| (%l+) |"
+local REASON_ENTRY = "\n### ([%w_]+)\n\n%*(%l+), "
 
 local manual = {}
 
@@ -30,10 +30,10 @@ end
 ---@param code string
 ---@return manual.Entry?
 local function health_reason(code)
-  for reason, severity in pages[HEALTH]:gmatch(REASON_ROW) do
+  for reason, severity in pages[TROUBLESHOOTING]:gmatch(REASON_ENTRY) do
     if reason == code then
-      local blocks = markdown.section(markdown.parse(pages[TROUBLESHOOTING]), code)
-      table.remove(blocks, 1)
+      local section = markdown.section(markdown.parse(pages[TROUBLESHOOTING]), code)
+      local blocks = table.move(section, 3, #section, 1, {}) -- The title replaces the heading and the severity.
       return { title = ("a health reason (%s)"):format(severity), path = TROUBLESHOOTING, blocks = blocks }
     end
   end
@@ -42,10 +42,10 @@ end
 ---@param code string
 ---@return manual.Entry?
 local function stop_check(code)
-  local texts = markdown.rows(pages[HEALTH], code)
+  local texts = markdown.rows(pages[ROUTINE], code)
   if texts[1] then
     table.insert(texts, "See [Can a member be stopped?](#can-a-member-be-stopped)")
-    return { title = "a finding of `veena health --without`", path = HEALTH, blocks = paragraphs(texts) }
+    return { title = "a finding of `veena health --without`", path = ROUTINE, blocks = paragraphs(texts) }
   end
 end
 
@@ -203,7 +203,7 @@ function manual.codes()
       table.insert(codes, code)
     end
   end
-  for reason in pages[HEALTH]:gmatch(REASON_ROW) do
+  for reason in pages[TROUBLESHOOTING]:gmatch(REASON_ENTRY) do
     add(reason)
   end
   for _, each in ipairs(error_codes) do

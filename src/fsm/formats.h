@@ -2,7 +2,7 @@
  *
  * Each format owns a range of entry types. The state is in a format from the first entry of that range, so the
  * entry-type gate also decides when a new format is written. Until then every row and digest equals the previous
- * release's. See docs/reference/formats.md.
+ * release's. See docs/contributing/storage-formats.md.
  *
  * Thread: any.
  */

@@ -98,14 +98,14 @@ for name, summary in rules:gmatch("alert: (%w+).-summary: ([^\n]*)") do
 end
 
 -- Every alarm that the manual calls critical pages, by its own series or by that of the unhealthy partitions.
-local health, critical = read("docs/reference/health.md"), 0
-for code in health:gmatch("\n| %[`([%w_]+)`[^|]*| critical | %l+ | yes |") do
+local health, critical = read("docs/operations/troubleshooting.md"), 0
+for code in health:gmatch("\n### ([%w_]+)\n\n%*critical, %l+, alarm%*") do
 	critical = critical + 1
 	add({ [('veena_alarm{code="%s"'):format(code)] = 1, [('veena_partitions_unhealthy{health="%s"'):format(code)] = 1 },
 		LAYOUTS[1], { { expr = 'group(ALERTS{alertstate="firing",severity="page"})',
 			exp_samples = { { labels = "{}", value = 1 } } } })
 end
-assert(critical >= 7, "the table of health reasons was not understood")
+assert(critical >= 7, "the health reasons were not understood")
 
 assert(os.execute("mkdir -p " .. scratch:match("^(.*)/")))
 assert(io.open(scratch, "w")):write(json.encode {

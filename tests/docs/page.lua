@@ -86,6 +86,24 @@ function page.runbook()
 	return steps
 end
 
+-- Returns the text of each operation in the API's description, by its route, such as "GET /v1/topics".
+function page.operations()
+	local operations, path, route = {}, nil, nil
+	for line in io.lines("contrib/openapi.yaml") do
+		local method = path and line:match("^    (%l+):$")
+		if not line:find("^   ") then
+			path = line:match('^  "?(/[^"]*)"?:$')
+			route = nil
+		elseif method then
+			route = method:upper() .. " " .. path
+			operations[route] = ""
+		elseif route then
+			operations[route] = operations[route] .. line .. "\n"
+		end
+	end
+	return operations
+end
+
 -- Masks what differs between runs: random ids, numbers and column widths.
 function page.normalize(output)
 	return (output:gsub(("%x"):rep(16), "0"):gsub("%d[%d.:-]*", "#"):gsub("[ -]+", " "):gsub("%s+$", ""))

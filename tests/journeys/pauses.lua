@@ -1,4 +1,4 @@
--- The longest pause that a step may cause, by what docs/reference/failures.md promises for its kind of event.
+-- The longest pause that a step may cause, as docs/operations/machine-failure.md promises for its kind of event.
 
 local json = require "dkjson"
 local operator = require "journeys.operator"

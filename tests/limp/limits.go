@@ -19,7 +19,7 @@ const (
 	keepsLeases
 )
 
-// A limit is a kind of cell that cannot meet some goals by design. docs/reference/failures.md lists each by its name.
+// A limit is a kind of cell that cannot meet some goals by design. docs/contributing/failure-detection.md lists each.
 // Whatever its limit, a cell keeps every record, and takes writes again once the fault has ended.
 type limit struct {
 	name  string

@@ -1,5 +1,5 @@
 // Limp runs servers, example brokers, workers and producers through a matrix of slow, stalling and dead parts.
-// See "Slow disks and networks" in docs/reference/failures.md.
+// See "What the tests check" in docs/contributing/failure-detection.md.
 package main
 
 import (

@@ -7,17 +7,19 @@ local SETTINGS = {
 	move_stall_s = "The time without progress after which a move is aborted",
 	member_heartbeat_ms = "The longest interval between a member's heartbeats",
 	dead_after_s = "The time without a heartbeat before a member is marked dead",
-	failover_after_s = "The time without a heartbeat before a partition's leader is replaced",
+	failover_after_s = "The time without a heartbeat before a partition's leader is replaced, or a follower leaves the "
+		.. "in-sync set",
 	replica_lag = "The most offsets by which an in-sync replica may lag; it applies only once it is set",
 	replica_stall_s = "The longest time by which an in-sync replica may lag",
 	default_partitions = "The partitions of a topic that is created without a count",
 	max_partitions = "The most partitions that a request may ask for",
 	min_voters = "No server is removed if fewer voters would remain",
-	site_tag = "The tag that names a member's failure domain",
-	subsite_tags = "The tags of the failure domains within a site",
-	pool_tag = "The tag that names a member's pool",
-	weight_tag = "The tag that has a member's relative capacity",
-	max_disk = "The share of a member's disk that placement may fill",
+	site_tag = "The member tag that names a failure domain; a partition's replicas go to different sites",
+	subsite_tags = "Up to three tags for the failure domains within a site, the largest first, such as `row,shelf`",
+	pool_tag = "The member tag that names a pool; with `tier`, a topic with the label `tier=gold` stays on members with "
+		.. "the tag `tier=gold`",
+	weight_tag = "The member tag with the member's relative capacity, such as `disk_tb`",
+	max_disk = "The share of its reported capacity above which a broker's disk counts as full",
 }
 
 return {

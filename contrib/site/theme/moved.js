@@ -12,7 +12,7 @@ function followMove() {
     location.replace(new URL(section, SITE_ROOT));
   } else if (newPage) {
     const target = new URL(newPage, SITE_ROOT);
-    target.hash = location.hash;
+    if (location.hash) target.hash = location.hash;
     location.replace(target);
   }
 }

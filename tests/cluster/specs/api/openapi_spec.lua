@@ -89,8 +89,10 @@ describe("the reference on paging", function()
 		for lists, parameter in harness.read("docs/reference/http-api.md"):gmatch("\n| (`/v1/[^|]*)| `([%l_]+)` |") do
 			for path in lists:gmatch("`(.-)`") do documented[path] = parameter end
 		end
-		for path, rest in harness.read("docs/reference/routes.md"):gmatch("| `GET (%S+)` |([^\n]*`limit`[^\n]*)") do
-			actual[path] = rest:match("`(page_token)`") or rest:match("`(first)`") or rest:match("`(since)`") or "none"
+		for route, text in pairs(require("docs.page").operations()) do
+			local function takes(name) return text:match("%- {? ?name: (" .. name .. ")[,\n]") end
+			local path = route:match("^GET (.*)")
+			if path and takes("limit") then actual[path] = takes("page_token") or takes("first") or takes("since") or "none" end
 		end
 		assert.is_not_nil(next(actual))
 		assert.same(actual, documented)

@@ -9,8 +9,8 @@ local POLICY = "return { judge = function() end }"
 -- The routes that take a key, as a set of "METHOD /path/{name}".
 local function keyed_routes()
 	local routes = {}
-	for route, row in harness.read("docs/reference/routes.md"):gmatch("\n| `(%u+ /[^`]*)`([^\n]*)") do
-		if row:find("Idempotency-Key", 1, true) then routes[route] = true end
+	for route, text in pairs(require("docs.page").operations()) do
+		if text:find("parameters/idempotency_key", 1, true) then routes[route] = true end
 	end
 	return routes
 end

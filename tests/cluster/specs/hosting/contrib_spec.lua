@@ -9,7 +9,7 @@ describe("contrib", function()
 		node:post("/v1/topics", { name = "t", partitions = 3 }, 201)
 		local metrics = node:get("/metrics", 200).body
 		for _, file in ipairs { "contrib/grafana.json", "contrib/alerts.yml", "docs/operations/setup.md",
-			"docs/operations/monitoring.md", "docs/reference/health.md" } do
+			"docs/operations/monitoring.md", "docs/operations/troubleshooting.md" } do
 			for name in read(file):gmatch("veena_[%l_]+") do
 				assert(metrics:find("\n" .. name .. "[ {]") or metrics:find("\n# TYPE " .. name .. " "),
 					file .. ": no series is called " .. name)

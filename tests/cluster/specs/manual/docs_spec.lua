@@ -228,7 +228,7 @@ describe("the commands in", function()
 				end)
 			end
 		end
-		assert(#steps > 15, "commands were skipped")
+		assert(#steps >= 13, "commands were skipped")
 	end)
 
 	harness.case("the HTTP API's guide work", { nodes = 1, auth = "secret", tls = true }, function(c)

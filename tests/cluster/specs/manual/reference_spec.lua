@@ -33,14 +33,15 @@ describe("the manual", function()
 		end
 
 		local missing = {}
-		local function expect_rows(path, text, pattern)
+		local function expect(path, form, text, pattern)
 			assert.matches(pattern, text)
 			for name in text:gmatch(pattern) do
-				if not read(path):find("\n|[^|]*`" .. name .. "`") then table.insert(missing, path .. ": " .. name) end
+				if not read(path):find(form:format(name)) then table.insert(missing, path .. ": " .. name) end
 			end
 		end
-		expect_rows("docs/reference/health.md", node:get("/metrics", 200).body, 'veena_alarm{code="([%w_]+)"')
-		expect_rows("docs/reference/configuration.md",
+		expect("docs/operations/troubleshooting.md", "\n### %s\n\n%%*%%l+, %%l+, alarm%%*",
+			node:get("/metrics", 200).body, 'veena_alarm{code="([%w_]+)"')
+		expect("docs/reference/configuration.md", "\n|[^|]*`%s`",
 			output_of(("%s --url 127.0.0.1:%d settings get"):format(VEENA, node.http_port)), "\n([%l_]+) ")
 		assert.same({}, missing)
 	end)
@@ -48,9 +49,7 @@ describe("the manual", function()
 	it("has a troubleshooting entry for every health reason, alarm and alert", function()
 		local links, alerts = {}, read("contrib/alerts.yml")
 		local function expect(anchor) links[#links + 1] = "[entry](docs/operations/troubleshooting.md#" .. anchor .. ")" end
-		for codes in read("docs/reference/health.md"):match("^(.-)\n## Can a member"):gmatch("\n|([^|]*)|") do
-			for code in codes:gmatch("`([%l_]+)`") do expect(code) end
-		end
+		for code in read("src/service/status/reasons.def"):gmatch('%u, "([%l_]+)", %u') do expect(code) end
 		for anchor in alerts:gmatch('runbook: "docs/operations/troubleshooting.md#([^"{]+)"') do expect(anchor) end
 		assert(#links > 50)
 		assert.same({}, page.broken_links("README.md", table.concat(links)))
@@ -131,7 +130,7 @@ describe("the manual", function()
 
 	it("has every page and anchor that a release names in its messages #extended", function()
 		local pattern = "docs/[a-zA-Z/_-]+[.]md(#[a-z_0-9-]+)?"
-		local grep = "git grep -hE '" .. pattern .. "' %s -- src lua policies contrib ':!*.md'"
+		local grep = "git grep -hE '" .. pattern .. "' %s -- src lua policies contrib ':!*.md' ':!*/moved.lua'"
 		local lines = output_of(grep:format(""))
 		for commit in read("tests/releases.txt"):gmatch("\n[%d.]+ (%x+)") do
 			-- Users see the comments of an older release only beside its own manual.
@@ -161,6 +160,8 @@ describe("the manual", function()
 			assert.equal(help(new), help(old))
 		end
 		assert.equal(help("docs/brokers/driver.md"), help("docs/agent.md#gone"))
+		assert.matches("^## Conditions\n", help("docs/reference/health.md#conditions"))
+		assert.matches("^## Maintenance mode\n", help("reference/maintenance.md#workers"))
 	end)
 
 	it("has no broken links", function()

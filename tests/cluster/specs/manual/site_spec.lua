@@ -27,6 +27,9 @@ local QUERIES = {
 -- Addresses of earlier manuals, and where they must lead.
 local MOVES = {
 	["agent.html"] = "brokers/driver.html",
+	["reference/maintenance.html"] = "operations/routine.html#maintenance-mode",
+	["reference/health.html#conditions"] = "operations/troubleshooting.html#conditions",
+	["reference/formats.html#compatibility"] = "operations/upgrading.html#compatibility",
 }
 
 -- Returns the contents of each file by its path.

@@ -267,7 +267,7 @@ describe("F26: a cluster of the earlier release #extended", function()
 		assert_works()
 
 		-- With the option that the guide names, every server can be upgraded and still go back.
-		local last_type = harness.read("docs/reference/formats.md")
+		local last_type = harness.read("docs/operations/upgrading.md")
 			:match(("| %d | %s | %%d+ to (%%d+) |"):format(release.format, release.version))
 		assert(release.format < #release.all or
 			harness.read("docs/operations/upgrading.md"):find("VEENA_MAX_ENTRY_TYPE=" .. last_type), "the guide is stale")

@@ -23,7 +23,7 @@ end
 
 function upgrade.run()
 	set_up_old_release()
-	follow("docs/operations/upgrading.md", "Upgrade from 0.6.0", { replace = { ["r1 r2"] = "b1 b2 b3 b4 b5 b6 r1 r2" } })
+	follow("docs/operations/upgrading.md", "Upgrade from 0.7.0", { replace = { ["r1 r2"] = "b1 b2 b3 b4 b5 b6 r1 r2" } })
 	operator.install("new")
 	rest(15) -- New servers can have old brokers, agents and workers for days.
 	follow("docs/operations/routine.md", "Restart the brokers")

@@ -34,26 +34,17 @@ end
 
 local pages = {}
 
-local function anchor(heading) return (heading:lower():gsub("[^%w _-]", ""):gsub(" ", "-")) end
-
--- Describes an option at the first command that has it. Later commands with the same option link to that one.
-local function command_options(verb, first_use)
-	local new, links = {}, {}
-	for _, option in ipairs(verb.options or {}) do
-		local key = help.flag(option) .. " " .. option.help
-		if first_use[key] then
-			links[#links + 1] = ("[`--%s`](#%s)"):format(option.name, first_use[key])
-		else
-			new[#new + 1], first_use[key] = option, anchor(help.usage(verb))
-		end
-	end
-	if #new > 0 then option_table(new) end
-	if #links > 0 then print(("\n%s %s."):format(#new > 0 and "Also" or "Options:", table.concat(links, ", "))) end
+-- Only names the options, so that a search finds their command. `veena help COMMAND` describes them.
+local function option_names(verb)
+	local names = {}
+	for _, option in ipairs(verb.options or {}) do table.insert(names, code("--" .. option.name)) end
+	return table.concat(names, ", ")
 end
 
 function pages.veena()
 	local first_use = {}
 	title("veena commands", "[the command line](../operations/cli.md)")
+	print("\n`veena help COMMAND` and `man veena` describe each command's options, and give an example.")
 	print("\n## Global options")
 	option_table(options.GLOBAL)
 	print("\n## Arguments")
@@ -66,10 +57,10 @@ function pages.veena()
 	end
 	for _, section in ipairs(help.sections()) do
 		print("\n## " .. section[1])
+		header("Command", "Purpose", "Options")
 		for _, verb in ipairs(section[2]) do
-			print(("\n### `%s`\n\n%s."):format(help.usage(verb), prose(verb.about)))
-			if verb.example ~= "veena " .. verb.name then print("\n    " .. verb.example) end
-			command_options(verb, first_use)
+			local usage = help.usage(verb):gsub(" %[options%]", "")
+			row(code(usage), prose(verb.about), option_names(verb))
 		end
 	end
 end

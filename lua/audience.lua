@@ -104,6 +104,10 @@ function audience.is_person()
   if not (term.is_terminal("stdin") and term.is_terminal("stderr")) then
     return false
   end
+  -- Lines that already wait on the terminal are the rest of a pasted script, and a question would consume them.
+  if term.has_input() then
+    return false
+  end
   return audience.source == "prompt" or audience.source == "command" and is_foreground_job()
 end
 

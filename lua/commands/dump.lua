@@ -138,10 +138,12 @@ local function review_side_effects(c, call, steps, reviewed)
   if next(reviewed.settings) and (state.topic_labels or changes.is_interactive(call) and audience.is_person()) then
     state.settings = reviewed.settings
   end
+  local effects = {}
   if next(state) then
-    guard.review(c, call, { "moves" },
-      { method = "PATCH", path = "/v1/topics", what = "loading", state = state, policies = reviewed.restored })
+    effects = { "moves" }
   end
+  guard.review(c, call, effects, { method = "PATCH", path = "/v1/topics", what = "loading", steps = steps,
+    state = state, policies = reviewed.restored })
 end
 
 local function apply(c, command, name, steps, show)

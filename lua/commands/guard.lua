@@ -1,7 +1,8 @@
 -- Show the side effects of a change before it is sent, and ask a person whether to go on.
 --
 -- A guarded command declares `request`, which builds its change, and `effects`, the modules in commands/effects/ that
--- review it. Its `run` gets the request as a third argument, and sends it. A dry run never reaches `run`.
+-- review it. The review for a lockout needs no declaration. The command's `run` gets the request as a third argument,
+-- and sends it. A dry run never reaches `run`.
 
 local audience = require "veena.audience"
 local changes = require "veena.commands.dry_run"
@@ -25,7 +26,7 @@ local ATTEMPTS = 5 -- of a change that conflicts with another client's
 ---@field etag? string the request applies only to this version of its record, and is built again after a conflict
 ---@field question? string asked on any terminal, whatever the effects. A script needs --yes.
 ---@field show_dry_run? fun(result: table, what: string)
----@field credentials? veena.CredentialChange for effects/lockout.lua
+---@field steps? veena.LoadStep[] the requests of a change that takes several
 ---@field state? veena.StateChange for effects/moves.lua
 ---@field policies? table<string, table> for effects/moves.lua: by kind, those that replace the active ones meanwhile
 ---@field topic_fields? table for effects/topic_data.lua
@@ -107,7 +108,7 @@ end
 ---@return veena.Effect[]
 function guard.review(c, call, names, request)
   local effects = {}
-  for _, name in ipairs(names) do
+  for _, name in ipairs{ "lockout", table.unpack(names) } do
     local found = find(require("veena.commands.effects." .. name), c, call, request)
     table.move(found, 1, #found, #effects + 1, effects)
   end
@@ -226,7 +227,7 @@ function guard.add_to(verb)
   function verb.run(c, call)
     for attempt = 1, ATTEMPTS do
       local request = verb.request(c, call)
-      if not (request and guard.admit(c, call, verb.effects, request)) then
+      if not (request and guard.admit(c, call, verb.effects or {}, request)) then
         return nil
       end
       local ok, result = pcall(run, c, call, request)

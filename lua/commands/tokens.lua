@@ -51,6 +51,13 @@ local function list_logins(c, call)
   end)
 end
 
+---A whole token must stay out of URLs and logs.
+---@param token_or_id string
+---@return string
+local function id_of(token_or_id)
+  return token_or_id:match("veena_(%x+)_") or token_or_id
+end
+
 ---@param verb fun(command: table)
 return function(verb)
   verb{
@@ -87,15 +94,14 @@ return function(verb)
     about = "Revoke a token and end its watches",
     example = "veena tokens revoke 5f0c2a9d41be7e63",
     request = function(_, call)
-      local id = call.args[1]:match("veena_(%x+)_") or call.args[1] -- Keep a whole token out of URLs and logs.
+      local id = id_of(call.args[1])
       return { method = "DELETE", path = "/v1/tokens/" .. http.escape(id), what = "revoking token " .. id,
-        question = ("revoke token %s?"):format(id), credentials = { kind = "token", token_id = id } }
+        question = ("revoke token %s?"):format(id) }
     end,
-    effects = { "lockout" },
     run = function(c, call, request)
       guard.send(c, request)
       if not call.global.json then
-        print("revoked " .. request.credentials.token_id)
+        print("revoked " .. id_of(call.args[1]))
       end
     end,
   }

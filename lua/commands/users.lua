@@ -112,9 +112,6 @@ local function request_grants(c, call)
   request.body = { grants = wanted }
   request.what = ("changing the grants of %s from %s to %s"):format(name, call.old_grants or "none",
     show_grants{ grants = wanted } or "none")
-  if not user.root then
-    request.credentials = { kind = "grants", username = name, grants = wanted }
-  end
   return request
 end
 
@@ -181,7 +178,6 @@ return function(verb)
     about = "Replace all of a user's grants, or add or remove some",
     example = "veena users grant ann --grant 'produce:orders' --grant 'consume:*'",
     request = request_grants,
-    effects = { "lockout" },
     run = function(c, call, request)
       local user, answer = guard.send(c, request)
       local before = call.old_grants
@@ -207,10 +203,8 @@ return function(verb)
       -- Of oneself the old one is needed; it is the one that the command was given, or asks for now.
       local current = call.global.user == name and c:password() or nil
       return { method = "PUT", path = user_path(name, "password"), what = "changing the password of " .. name,
-        body = { new_password = read_password(c, call, name), current_password = current },
-        credentials = { kind = "password", username = name } }
+        body = { new_password = read_password(c, call, name), current_password = current } }
     end,
-    effects = { "lockout" },
     run = function(c, call, request)
       guard.send(c, request)
       if not call.global.json then
@@ -227,10 +221,8 @@ return function(verb)
     request = function(_, call)
       local name = call.args[1]
       return { method = "DELETE", path = user_path(name), what = "deleting user " .. name,
-        question = ("delete user %q?"):format(name), show_dry_run = changes.show_fallout,
-        credentials = { kind = "user", username = name } }
+        question = ("delete user %q?"):format(name), show_dry_run = changes.show_fallout }
     end,
-    effects = { "lockout" },
     run = function(c, call, request)
       local body, answer = guard.send(c, request)
       output.answer(call, body, answer, function()

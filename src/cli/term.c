@@ -1,6 +1,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <lauxlib.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,6 +28,14 @@ static int descriptor(lua_State *L, int arg)
 static int term_is_terminal(lua_State *L)
 {
 	lua_pushboolean(L, isatty(descriptor(L, 1)));
+	return 1;
+}
+
+/* has_input() -> whether standard input can be read without waiting. Nothing is consumed. */
+static int term_has_input(lua_State *L)
+{
+	struct pollfd input = { .fd = STDIN_FILENO, .events = POLLIN };
+	lua_pushboolean(L, poll(&input, 1, 0) > 0);
 	return 1;
 }
 
@@ -148,6 +157,7 @@ int cli_open_term(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
 		{ "is_terminal", term_is_terminal },
+		{ "has_input", term_has_input },
 		{ "width", term_width },
 		{ "height", term_height },
 		{ "secret", term_secret },

@@ -1,7 +1,11 @@
 -- Find the live brokers and workers that a change of credentials would lock out.
+--
+-- The guard runs this review for every request, and the change is read from the request itself. A command therefore
+-- cannot forget to declare one.
 
 local client = require "veena.client"
 local grants = require "veena.commands.grants"
+local http = require "veena.http"
 
 local NAMES_SHOWN = 5
 
@@ -17,6 +21,31 @@ local NAMES_SHOWN = 5
 ---@field username string
 ---@field token_id? string
 ---@field problem? string
+
+---@param segment string? of a path
+---@return string?
+local function unescape(segment)
+  return segment and (segment:gsub("%%(%x%x)", function(hex) return string.char(tonumber(hex, 16)) end))
+end
+
+---@param request { method: string?, path: string?, body: any }
+---@return veena.CredentialChange?
+local function change_of(request)
+  local route = ("%s %s"):format(request.method, request.path):match("^[^?]*")
+  local token_id = unescape(route:match("^DELETE /v1/tokens/([^/]+)$"))
+  local deleted = unescape(route:match("^DELETE /v1/users/([^/]+)$"))
+  local username, part = route:match("^PUT /v1/users/([^/]+)/(%a+)$")
+  if token_id then
+    return { kind = "token", token_id = token_id }
+  elseif deleted then
+    return { kind = "user", username = deleted }
+  elseif part == "password" then
+    return { kind = "password", username = unescape(username) }
+  elseif part == "grants" then
+    return { kind = "grants", username = unescape(username), grants = request.body.grants }
+  end
+  return nil
+end
 
 ---A token outlives its user's password. A login that is already refused loses nothing by new grants.
 ---@param login veena.Login
@@ -82,18 +111,30 @@ local function read_logins(c, call)
   return {}
 end
 
+---The server refuses to change the root user's grants.
 ---@param c table
----@param call table
+---@param change veena.CredentialChange
+---@return boolean
+local function is_refused(c, change)
+  if change.kind ~= "grants" then
+    return false
+  end
+  local path = client.path("/v1/users/" .. http.escape(change.username), { consistency = "leader" })
+  return c:call("GET", path).root == true
+end
+
+---@param c table
+---@param logins veena.Login[]
 ---@param change veena.CredentialChange
 ---@return string? members such as "2 live brokers (b1, b2) and 1 live worker (w-...)"
-local function describe_locked_out(c, call, change)
+local function describe_locked_out(c, logins, change)
   local is_listed = {}
-  for _, login in ipairs(read_logins(c, call)) do
+  for _, login in ipairs(logins) do
     if login.live and is_concerned(login, change) then
       is_listed[login.member] = true
     end
   end
-  if not next(is_listed) then
+  if not next(is_listed) or is_refused(c, change) then
     return nil
   end
   local ids = { broker = {}, worker = {} }
@@ -111,20 +152,34 @@ local function describe_locked_out(c, call, change)
   return parts[1] and table.concat(parts, " and ")
 end
 
+---@param change veena.CredentialChange
+---@param members string
+---@return veena.Effect
+local function effect_of(change, members)
+  local message = ("after this change, %s can no longer log in, and will stop serving; see `veena logins`")
+    :format(members)
+  if change.kind == "user" or change.kind == "token" then
+    message = ("this %s is in use by %s; without a new login, they stop serving"):format(change.kind, members)
+  end
+  return { code = "lockout", message = message, asks = "person" }
+end
+
 ---@type veena.Reviewer
 return {
   subject = "which members would be locked out",
   find = function(c, call, request)
-    local change = request.credentials
-    local members = change and describe_locked_out(c, call, change)
-    if not (change and members) then
-      return {}
+    local effects = {}
+    local logins
+    for _, step in ipairs(request.steps or { request }) do
+      local change = change_of(step)
+      if change then
+        logins = logins or read_logins(c, call)
+        local members = describe_locked_out(c, logins, change)
+        if members then
+          table.insert(effects, effect_of(change, members))
+        end
+      end
     end
-    local message = ("after this change, %s can no longer log in, and will stop serving; see `veena logins`")
-      :format(members)
-    if change.kind == "user" or change.kind == "token" then
-      message = ("this %s is in use by %s; without a new login, they stop serving"):format(change.kind, members)
-    end
-    return { { code = "lockout", message = message, asks = "person" } }
+    return effects
   end,
 }

@@ -67,6 +67,33 @@ describe("a change of credentials", function()
 				.. "&& echo pw | veena users passwd fleet --user-password-stdin >/dev/null 2>&1"))
 	end)
 
+	Fleet.case("is reviewed in a load too, where only a person is asked", { servers = SERVER, timeouts = false },
+		function(fleet, c)
+		local sh = fleet.sh
+		local warning = ("1 live broker (b9) and 1 live worker (%s) can no longer log in"):format(add_logins(fleet).id)
+		local function first_action() return fleet.node:get("/v1/users/fleet", 200).json.grants[1].action end
+		sh:write("observe.jsonl", '{"kind":"user","name":"fleet","grants":[{"action":"observe"}]}')
+		sh:write("admin.jsonl", '{"kind":"user","name":"fleet","grants":[{"action":"admin"}]}')
+		sh:ok("veena load --all observe.jsonl --dry-run", warning)
+		assert.not_matches("warning", sh:ok("veena load --all admin.jsonl --dry-run"))
+		sh:ok("(export -p; echo \"cd $PWD; PS1='$ '\") >rc")
+
+		screen(c, 200, 50, function(terminal)
+			terminal:line('veena load --all observe.jsonl; echo "end: $?"')
+			terminal:wait("continue? [y/N]", 30000)
+			assert.matches(warning, terminal:text(), 1, true)
+			terminal:line("n")
+			terminal:wait("end: 1", 30000)
+			assert.equal("member", first_action())
+
+			-- The second line is already waiting on the terminal, and must reach the shell.
+			terminal:paste('clear; veena load --all observe.jsonl\necho "next $((1 + 1))"\n', true)
+			terminal:wait("next 2", 30000)
+			assert.matches(warning, terminal:text(), 1, true)
+			assert.equal("observe", first_action())
+		end, "", ("bash --rcfile %s/rc"):format(c.dir))
+	end)
+
 	Fleet.case("removes single grants, and loses none to another admin", { servers = SERVER }, function(fleet)
 		local sh = fleet.sh
 		sh:ok("echo pw | veena users create ann --user-password-stdin --grant observe --grant work:a,b1,b2 "

@@ -148,8 +148,16 @@ groups:
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: brokers stop in {{ $value | humanizeDuration }}, when their token expires"
           runbook: "docs/operations/troubleshooting.md#token_expiring"
+      # The series exists only while the alarm connections_low is active.
+      - alert: VeenaConnectionsLow
+        expr: veena_http_top_client_connections > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} is running out of connections; {{ $labels.client }} holds {{ $value }}"
+          runbook: "docs/operations/troubleshooting.md#connections_low"
       - alert: VeenaAlarm
-        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back|leaders_accused|endless_moves|moves_held"}) > 0
+        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back|leaders_accused|endless_moves|moves_held|connections_low"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:

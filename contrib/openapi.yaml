@@ -126,6 +126,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -171,6 +172,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -241,6 +243,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -272,6 +275,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -375,6 +379,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -436,6 +441,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -891,6 +897,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1036,6 +1043,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1144,6 +1152,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1177,6 +1186,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1212,6 +1222,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1243,6 +1254,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1367,6 +1379,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1391,6 +1404,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1426,6 +1440,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1468,6 +1483,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1493,6 +1509,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1522,6 +1539,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1543,6 +1561,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1671,6 +1690,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1778,6 +1798,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -1869,6 +1890,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2019,6 +2041,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2111,6 +2134,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2188,6 +2212,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2240,6 +2265,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2307,6 +2333,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2342,6 +2369,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2382,6 +2410,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2501,6 +2530,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2634,6 +2664,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2714,6 +2745,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2747,6 +2779,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -2953,6 +2986,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3277,6 +3311,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3305,6 +3340,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3337,6 +3373,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3374,6 +3411,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3451,6 +3489,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3477,6 +3516,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3508,6 +3548,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3616,6 +3657,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3753,6 +3795,10 @@ paths:
           in: query
           description: "Start after this log index"
           schema: { type: integer, format: int64, minimum: 0 }
+        - name: allow_stale
+          in: query
+          description: "Send the initial state even if this node is not in sync with a leader"
+          schema: { type: boolean }
         - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/last_event_id" }
       responses:
@@ -3767,6 +3813,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3795,6 +3842,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3832,6 +3880,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3866,6 +3915,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -3934,6 +3984,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
         "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
@@ -4010,6 +4061,9 @@ components:
       schema: { type: integer, format: int64, minimum: 0 }
     X-Veena-Leader: { description: "The leader; empty if unknown", schema: { type: string } }
     X-Veena-Node: { description: "The responding node", required: true, schema: { type: string } }
+    X-Veena-Stale:
+      description: "This node may lack recent changes; only for a request with X-Veena-Client"
+      schema: { type: string, enum: ["true"] }
   parameters:
     consistency:
       name: consistency
@@ -4080,6 +4134,7 @@ components:
         X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
         X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
         X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
     not_modified:
       description: "The ETag matches"
       headers:
@@ -4089,6 +4144,7 @@ components:
         X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
         X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
         X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
   schemas:
     summary:
       type: object

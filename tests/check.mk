@@ -13,7 +13,7 @@ spec_line = busted $1 policies/spec$4 SCALE=$2 $(call LUA_PATHS,release) $(BUSTE
 # Cluster specs mostly wait, so they run side by side. At each scale, these run alone, because they saturate the machine
 # or depend on its speed.
 ALONE_short := editor leases overload
-ALONE_full := $(ALONE_short) backup release replay_incidents runbook space threads users watch
+ALONE_full := $(ALONE_short) backup bad_clients release replay_incidents runbook space threads users watch
 # $1 seconds, $2 scale, $3 specs, $4 optional options of busted, $5 an optional suffix of the name
 cluster_lines = $(foreach f,$3,busted$(if $(filter $(call cluster_specs,$(ALONE_$2)),$f),!) $1 \
 	cluster/$(basename $(notdir $f))$5 SCALE=$2 RESPONSES=$(RESPONSES) \

@@ -40,7 +40,7 @@
 #define STOPPED_GRACE_MS 5000 /* a node that stopped applying says why in /v1/status for so long before it ends */
 /* Peers redial within a second. A node without a secret or TLS is a trial on loopback, and does not wait. */
 #define FOUNDER_WAIT_MS 1500
-#define THREAD_FDS 8       /* An HTTP thread has a loop, a wake-up and forwarding links. */
+#define THREAD_FDS 10      /* An HTTP thread has a loop, a wake-up and forwarding links. */
 #define RESERVED_THREADS 4 /* HTTP_RESERVED_FDS covers this many. */
 
 enum exit_status { EXIT_OK = 0, EXIT_FAILED = 1, EXIT_SETTINGS = 2, EXIT_DATA = 3, EXIT_STOPPED = STORE_EXIT_DAMAGED };

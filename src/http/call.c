@@ -19,6 +19,7 @@
 #include "model/rules.h"
 #include "service/etag.h"
 #include "service/members/refusals.h"
+#include "service/rank.h"
 
 /* ---- the ends ---- */
 
@@ -247,6 +248,24 @@ static void cut_target(const struct http_call *c, struct str *path, struct str *
 		*path = STR_LIT("/");
 }
 
+/* Members pass the memory limit only as far as that adds little: with a request that is small or already counted, and
+ * with one response at a time. */
+static bool check_memory(const struct http_call *c, struct svc_answer *a)
+{
+	if (!c->overloaded)
+		return true;
+	const enum svc_rank rank = svc_rank_of(&c->rq);
+	const bool is_small = c->rq.body.len <= HTTP_REQUEST_FREE;
+
+	if (rank == SVC_RANK_URGENT && is_small)
+		return true;
+	if (c->rq.is_of_member && !c->has_unsent && (is_small || !c->forwarded))
+		return true;
+	svc_fail_write(a, 503, "overloaded", "none", 0,
+	               "this node reached its memory limit for requests and responses; nothing was done, try again");
+	return false;
+}
+
 /* Everything up to the service; false: `a` is the answer. */
 static bool prepare(struct http_call *c, struct svc_answer *a)
 {
@@ -259,14 +278,10 @@ static bool prepare(struct http_call *c, struct svc_answer *a)
 	c->rq.op = c->match.route->op;
 	c->rq.grant = c->match.route->grant;
 	c->rq.is_lua = c->match.route->flags & OP_LUA && is_lua_type(c->fields[HTTP_FIELD_CONTENT_TYPE]);
-	if (c->overloaded && !(svc_op_is_urgent(c->rq.op) && c->rq.body.len <= HTTP_REQUEST_FREE)) {
-		svc_fail_write(
-		    a, 503, "overloaded", "none", 0,
-		    "this node reached its memory limit for requests and responses; nothing was done, try again");
+	if (!check_origin(c, a) || !check_content_type(c, a) || !check_fields(c, a) || !http_read_params(c, query, a))
 		return false;
-	}
-	return check_origin(c, a) && check_content_type(c, a) && check_fields(c, a) && http_read_params(c, query, a) &&
-	       read_key(c, a) && read_format(c, a);
+	svc_rank_identify(c->thread->svc, &c->rq);
+	return check_memory(c, a) && read_key(c, a) && read_format(c, a);
 }
 
 /* ---- running ---- */

@@ -36,6 +36,7 @@ struct http_call {
 	bool is_loopback;                  /* the socket's peer is on this machine, whatever X-Forwarded-For says */
 	bool forwarded;                    /* came from another server: never forwarded again */
 	bool overloaded;                   /* requests or answers hold too much memory already: refused */
+	bool has_unsent;                   /* the client has not read its earlier responses yet */
 	struct str target;                 /* origin form, as received */
 	struct str fields[HTTP_FIELD_END]; /* p NULL: absent */
 

@@ -31,7 +31,8 @@ static bool hold(struct http_conn *c, size_t want)
 		cap *= 2; /* as the buffer will grow */
 	if (cap <= c->held)
 		return true;
-	if (!http_server_take_bytes(c->thread->server, cap - c->held))
+	if (!http_server_take_bytes(c->thread->server, cap - c->held) &&
+	    !(http_conn_is_member_upload(c) && http_conn_reclaim_bytes(c->thread, cap - c->held)))
 		return false;
 	c->held = cap;
 	return true;
@@ -93,11 +94,12 @@ void http_conn_close(struct http_conn *c)
 	http_conn_deadline_clear(c);
 	ev_io_stop(t->loop, &c->io);
 	net_stream_close(&c->stream);
-	t->unsent -= c->state == HTTP_CONN_STREAM ? 0 : http_conn_unsent(c);
+	t->unsent -= c->is_stream ? 0 : http_conn_unsent(c);
 	c->out_sent = c->out.len;
 	c->state = HTTP_CONN_CLOSED;
 	http_watch_free(c->watch);
 	c->watch = NULL;
+	http_holders_remove(c);
 	if (!busy)
 		http_backup_end(c);
 	t->connection_count--;
@@ -125,7 +127,7 @@ static bool flush(struct http_conn *c)
 		}
 		c->out_sent += (size_t)n;
 		c->sent += (uint64_t)n;
-		t->unsent -= c->state == HTTP_CONN_STREAM ? 0 : (size_t)n;
+		t->unsent -= c->is_stream ? 0 : (size_t)n;
 		prom_count(&t->stats.bytes_out, (uint64_t)n);
 	}
 	c->out_sent = 0;
@@ -174,7 +176,8 @@ void http_conn_settle(struct http_conn *c)
 {
 	if (c->state == HTTP_CONN_CLOSED || !flush(c))
 		return;
-	/* Watches are refilled by http_watch_turn, which shares the turn among them. */
+	if (c->watch && http_conn_unsent(c) == 0)
+		http_watch_note_drained(c->watch);
 	if (c->state == HTTP_CONN_STREAM && c->backup && http_conn_unsent(c) == 0)
 		(void)http_backup_fill(c);
 	if (c->state == HTTP_CONN_CLOSED)
@@ -281,6 +284,7 @@ static void read_some(struct http_conn *c)
 {
 	ssize_t n;
 
+	c->has_sent = true;
 	if (c->in.cap == 0)
 		http_thread_take_buf(c->thread, &c->in);
 	compact(c);
@@ -370,7 +374,9 @@ void http_conn_new(struct http_thread *t, struct net_stream stream)
 	t->connection_count++;
 	atomic_store_explicit(&t->stats.connections, t->connection_count, memory_order_relaxed);
 	prom_count(&t->stats.accepted, 1);
+	http_holders_assign(c);
 	http_conn_settle(c);
+	http_conn_count_backlog_time(c);
 }
 
 void http_conn_evict(struct http_conn *c)
@@ -381,7 +387,8 @@ void http_conn_evict(struct http_conn *c)
 
 void http_conn_expire(struct http_conn *c)
 {
-	if (c->deadline != HTTP_DEADLINE_IDLE && c->deadline != HTTP_DEADLINE_LINGER)
+	if (c->deadline == HTTP_DEADLINE_SILENT || c->deadline == HTTP_DEADLINE_REQUEST ||
+	    c->deadline == HTTP_DEADLINE_WRITE)
 		prom_count(&c->thread->stats.timed_out, 1);
 	if (c->deadline == HTTP_DEADLINE_REQUEST && c->state != HTTP_CONN_IDLE) {
 		http_conn_refuse(c, &(struct http_refusal){ 408, "timeout", "the request did not arrive in time" });

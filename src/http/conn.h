@@ -40,14 +40,19 @@ struct http_conn {
 	struct net_stream stream;
 	ev_io io;
 	enum http_conn_state state;
-	bool first;     /* no request was begun yet: the REQUEST time runs from accept */
+	bool first;     /* no request was begun yet */
+	bool has_sent;  /* the client has sent something */
 	bool advancing; /* inside advance(): an answer only adds to `out` */
 	bool closing;   /* no further request */
 	bool shut;      /* our side was shut down */
 	bool peer_done; /* the client's side was */
 	bool in_resume, in_dead;
-	bool in_clear;            /* this connection crosses a network unencrypted */
-	char proxy[SVC_PEER_MAX]; /* the peer's address if it is a trusted proxy, otherwise empty */
+	bool is_stream; /* now or formerly; its unsent bytes have their own bound, and are not in the thread's total */
+	bool is_of_member;          /* it has carried a member's request */
+	bool knows_client;          /* `holder` comes from a request, and no longer from the socket */
+	struct http_holder *holder; /* NULL once it is closed */
+	bool in_clear;              /* this connection crosses a network unencrypted */
+	char proxy[SVC_PEER_MAX];   /* the peer's address if it is a trusted proxy, otherwise empty */
 
 	struct buf in; /* head, decoded body, and what came behind */
 	size_t held;   /* bytes of `in` that are counted against the server's bound */
@@ -76,15 +81,25 @@ struct http_conn {
 };
 
 void http_conn_new(struct http_thread *t, struct net_stream stream); /* takes it */
-/* Who gives way when connections run out: one that is leaving, one that has been sending its request for much longer
- * than a good client does, the longest idle one, or one that does not take its answer. NULL: nobody for now. */
-struct http_conn *http_conn_victim(const struct http_thread *t, uint64_t now_ms);
 void http_conn_evict(struct http_conn *c);
 void http_conn_go_on(struct http_conn *c);  /* it stopped at a bound earlier */
 void http_conn_expire(struct http_conn *c); /* its deadline has come */
 void http_conn_stop(struct http_conn *c);   /* the thread stops: idle ones close, others after their answer */
 void http_conn_close(struct http_conn *c);
 void http_conn_free(struct http_conn *c); /* closed, and its call has finished or will never */
+
+/* ---- conn_room.c ---- */
+
+/* The connection that gives way to a new one, or NULL if none can yet. The first choice is one that is leaving, then
+ * one that has sent nothing, one whose request is overdue, the longest idle one, and one that does not read its
+ * response. Without those it is a watch of a client that has many, and last a member's idle connection. */
+struct http_conn *http_conn_victim(struct http_thread *t, uint64_t now_ms);
+/* A new connection's silence counts from when it entered the listen backlog. Otherwise silent connections would fill
+ * the slots again and again, and a client after them in the backlog would wait for many such rounds. */
+void http_conn_count_backlog_time(struct http_conn *c);
+bool http_conn_is_member_upload(const struct http_conn *c); /* a body is arriving, and its head has a valid session */
+/* Takes `n` bytes for a member's request, by refusing the unfinished requests of others. False: they hold too few. */
+bool http_conn_reclaim_bytes(struct http_thread *t, size_t n);
 
 /* ---- for watch.c and backup.c: what they add to `out` ---- */
 

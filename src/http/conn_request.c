@@ -15,6 +15,16 @@ static uint8_t *request_bytes(const struct http_conn *c)
 
 /* ---- responses ---- */
 
+/* The check is not free, so only a client that names itself gets it. */
+static bool is_stale_read(const struct http_call *call, const struct svc_answer *a)
+{
+	if (!call->fields[HTTP_FIELD_CLIENT].p)
+		return false;
+	const bool is_confirmed = a->status == 200 && (call->asks_leader || call->rq.strong);
+
+	return !is_confirmed && !svc_is_current(call->thread->svc);
+}
+
 static void put_answer(struct http_conn *c, const struct svc_answer *a, bool is_head, bool shows_leader, bool is_stream)
 {
 	struct http_thread *t = c->thread;
@@ -39,8 +49,10 @@ static void put_answer(struct http_conn *c, const struct svc_answer *a, bool is_
 		http_thread_take_buf(t, &c->out);
 	before = c->out.len;
 	style.applied = a->index ? a->index : svc_applied_index(t->svc);
-	if (shows_leader)
+	if (shows_leader) {
 		style.contact_ms = node_contact_age_ms(t->server->node);
+		style.is_stale = is_stale_read(&c->call, a);
+	}
 	st = svc_node_status(t->svc, &version);
 	http_fixed_refresh(&t->fixed, st, version);
 	http_answer_put(&c->out, &t->fixed, a, &style);
@@ -99,6 +111,7 @@ static void begin_stream(struct http_conn *c, struct svc_answer *a)
 	put_answer(c, a, false, true, !a->backup);
 	c->thread->unsent -= http_conn_unsent(c);
 	c->state = HTTP_CONN_STREAM;
+	c->is_stream = true;
 	if (a->backup)
 		http_backup_begin(c, a);
 	else
@@ -126,7 +139,6 @@ void http_conn_push(struct http_conn *c)
 void http_conn_end_stream(struct http_conn *c)
 {
 	assert(c->state == HTTP_CONN_STREAM);
-	c->thread->unsent += http_conn_unsent(c);
 	http_watch_free(c->watch);
 	c->watch = NULL;
 	http_backup_end(c);
@@ -143,6 +155,23 @@ static bool must_send_elsewhere(struct http_conn *c, const struct svc_answer *a)
 	return a->status == 503 && !svc_has_code(a, "overloaded") && !svc_is_ready(c->thread->svc, why, sizeof(why));
 }
 
+static bool has_next_request(const struct http_conn *c)
+{
+	return http_conn_unread(c) > c->scan.end + c->body_len;
+}
+
+/* A proxy may carry the requests of many clients, but a watch has the connection to itself from then on. */
+static void note_client(struct http_conn *c, bool begins_watch)
+{
+	const struct svc_request *rq = &c->call.rq;
+
+	c->is_of_member |= rq->is_of_member;
+	if (begins_watch || (!c->knows_client && rq->grant != SVC_GRANT_NONE && rq->principal.name[0])) {
+		http_holders_assign(c);
+		c->knows_client = true;
+	}
+}
+
 void http_conn_respond(struct http_call *call, struct svc_answer *a)
 {
 	struct http_conn *c = CONTAINER_OF(call, struct http_conn, call);
@@ -152,9 +181,16 @@ void http_conn_respond(struct http_call *call, struct svc_answer *a)
 		return;
 	}
 	assert(c->state == HTTP_CONN_BUSY);
-	if (!http_scan_keeps_alive(&c->scan) || c->thread->stopping || must_send_elsewhere(c, a))
+	const bool begins_watch = http_watch_is_begun(c, a);
+
+	note_client(c, begins_watch);
+	/* Clients that never pause are never evicted as idle. They take turns instead, because a member may be among
+	 * those that wait for a connection. */
+	const bool gives_way = c->thread->has_waiting_client && !c->is_of_member && !has_next_request(c);
+
+	if (!http_scan_keeps_alive(&c->scan) || c->thread->stopping || gives_way || must_send_elsewhere(c, a))
 		c->closing = true;
-	if ((http_watch_is_begun(c, a) && http_watch_has_room(c->thread, a)) ||
+	if ((begins_watch && http_watch_make_room(c, a)) ||
 	    (a->backup && !call->is_head && http_backup_has_room(c->thread, a))) {
 		begin_stream(c, a);
 		return;
@@ -201,6 +237,7 @@ static void run(struct http_conn *c)
 	call->verb = c->scan.head.verb;
 	call->is_head = c->scan.head.is_head;
 	call->overloaded = c->thread->unsent > HTTP_UNSENT_TOTAL;
+	call->has_unsent = http_conn_unsent(c) > 0;
 	call->target = http_span_str(bytes, c->scan.head.target);
 	for (size_t i = 0; i < HTTP_FIELD_END; i++)
 		call->fields[i] = http_span_str(bytes, c->scan.head.fields[i]);

@@ -1,12 +1,6 @@
-/* Time limits of connections, and who gives way when connections run out. */
+/* Time limits of connections. */
 #include "base/clock.h"
 #include "http/conn.h"
-
-/* When connections run out: who gives way after what time. A good client's request takes milliseconds to arrive, and
- * between two requests of one conversation it is silent for not much longer. */
-#define EVICT_REQUEST_MS 1000
-#define EVICT_IDLE_MS 250
-#define EVICT_WRITE_MS 2000
 
 void http_conn_deadline_clear(struct http_conn *c)
 {
@@ -17,6 +11,7 @@ void http_conn_deadline_clear(struct http_conn *c)
 	*(c->dl_prev ? &c->dl_prev->dl_next : &l->first) = c->dl_next;
 	*(c->dl_next ? &c->dl_next->dl_prev : &l->last) = c->dl_prev;
 	c->dl_prev = c->dl_next = NULL;
+	l->count--;
 	c->deadline = HTTP_DEADLINE_NONE;
 }
 
@@ -24,10 +19,9 @@ static void deadline_set(struct http_conn *c, enum http_deadline kind)
 {
 	const struct http_options *o = &c->thread->server->o;
 	const uint32_t lengths[HTTP_DEADLINE_END] = {
-		[HTTP_DEADLINE_IDLE] = o->idle_ms,
-		[HTTP_DEADLINE_REQUEST] = o->request_ms,
-		[HTTP_DEADLINE_WRITE] = o->write_ms,
-		[HTTP_DEADLINE_LINGER] = HTTP_LINGER_MS,
+		[HTTP_DEADLINE_IDLE] = o->idle_ms,      [HTTP_DEADLINE_MEMBER_IDLE] = o->idle_ms,
+		[HTTP_DEADLINE_SILENT] = o->request_ms, [HTTP_DEADLINE_REQUEST] = o->request_ms,
+		[HTTP_DEADLINE_WRITE] = o->write_ms,    [HTTP_DEADLINE_LINGER] = HTTP_LINGER_MS,
 	};
 	struct http_list *l = &c->thread->deadlines[kind];
 
@@ -40,6 +34,7 @@ static void deadline_set(struct http_conn *c, enum http_deadline kind)
 	c->dl_prev = l->last;
 	*(l->last ? &l->last->dl_next : &l->first) = c;
 	l->last = c;
+	l->count++;
 }
 
 static enum http_deadline deadline_kind(const struct http_conn *c)
@@ -50,7 +45,10 @@ static enum http_deadline deadline_kind(const struct http_conn *c)
 	if (http_conn_unsent(c) > 0)
 		return HTTP_DEADLINE_WRITE;
 	switch (c->state) {
-	case HTTP_CONN_IDLE: return c->first ? HTTP_DEADLINE_REQUEST : HTTP_DEADLINE_IDLE;
+	case HTTP_CONN_IDLE:
+		if (c->first)
+			return c->has_sent ? HTTP_DEADLINE_REQUEST : HTTP_DEADLINE_SILENT;
+		return c->is_of_member ? HTTP_DEADLINE_MEMBER_IDLE : HTTP_DEADLINE_IDLE;
 	case HTTP_CONN_HEAD:
 	case HTTP_CONN_BODY: return HTTP_DEADLINE_REQUEST;
 	case HTTP_CONN_LINGER: return HTTP_DEADLINE_LINGER;
@@ -65,7 +63,8 @@ static enum http_deadline deadline_kind(const struct http_conn *c)
 void http_conn_deadline_update(struct http_conn *c)
 {
 	enum http_deadline kind = deadline_kind(c);
-	bool anew = kind != c->deadline || kind == HTTP_DEADLINE_IDLE || (kind == HTTP_DEADLINE_REQUEST && c->fresh) ||
+	const bool is_idle = kind == HTTP_DEADLINE_IDLE || kind == HTTP_DEADLINE_MEMBER_IDLE;
+	bool anew = kind != c->deadline || is_idle || (kind == HTTP_DEADLINE_REQUEST && c->fresh) ||
 	            (kind == HTTP_DEADLINE_WRITE && c->sent >= c->write_mark);
 
 	if (!anew)
@@ -74,22 +73,4 @@ void http_conn_deadline_update(struct http_conn *c)
 		c->write_mark = c->written;
 	c->fresh = false;
 	deadline_set(c, kind);
-}
-
-static struct http_conn *oldest(const struct http_thread *t, enum http_deadline kind, uint64_t min_ms, uint64_t now_ms)
-{
-	struct http_conn *c = t->deadlines[kind].first;
-
-	return c && c->state != HTTP_CONN_BUSY && now_ms - c->since_ms >= min_ms ? c : NULL;
-}
-
-struct http_conn *http_conn_victim(const struct http_thread *t, uint64_t now_ms)
-{
-	struct http_conn *c = oldest(t, HTTP_DEADLINE_LINGER, 0, now_ms);
-
-	if (!c)
-		c = oldest(t, HTTP_DEADLINE_REQUEST, EVICT_REQUEST_MS, now_ms);
-	if (!c)
-		c = oldest(t, HTTP_DEADLINE_IDLE, EVICT_IDLE_MS, now_ms);
-	return c ? c : oldest(t, HTTP_DEADLINE_WRITE, EVICT_WRITE_MS, now_ms);
 }

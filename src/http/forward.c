@@ -253,11 +253,12 @@ static struct http_uplink *uplink_new(struct http_thread *t, const char *addr)
 /* Bulk requests can fill a link, and the leader stops reading one that has too many requests in flight. */
 static struct http_uplink *uplink_for(struct http_thread *t, const struct http_call *c)
 {
-	if (!t->fwd.current || !svc_op_is_urgent(c->rq.op))
-		return t->fwd.current;
-	if (!t->fwd.urgent)
-		t->fwd.urgent = uplink_new(t, t->fwd.current->addr);
-	return t->fwd.urgent;
+	const struct http_uplink *ordinary = t->fwd.links[SVC_RANK_ORDINARY];
+	struct http_uplink **link = &t->fwd.links[svc_rank_of(&c->rq)];
+
+	if (ordinary && !*link)
+		*link = uplink_new(t, ordinary->addr);
+	return *link;
 }
 
 /* Here if this node leads now, else over the link if it is up; false: wait on. */
@@ -316,6 +317,12 @@ static void retire(struct http_thread *t, struct http_uplink **link, uint64_t no
 	t->fwd.old = u;
 }
 
+static void retire_all(struct http_thread *t, uint64_t now_ms)
+{
+	for (int rank = 0; rank < SVC_RANK_COUNT; rank++)
+		retire(t, &t->fwd.links[rank], now_ms);
+}
+
 static void follow_leader(struct http_thread *t, uint64_t now_ms)
 {
 	uint64_t version;
@@ -328,13 +335,13 @@ static void follow_leader(struct http_thread *t, uint64_t now_ms)
 
 	bool elsewhere = st->role != RAFT_LEADER && st->leader[0] != '\0' && strcmp(st->leader, st->id) != 0;
 	const char *want = elsewhere ? st->leader_addr : "";
+	struct http_uplink **ordinary = &t->fwd.links[SVC_RANK_ORDINARY];
 
-	if (t->fwd.current && strcmp(t->fwd.current->addr, want) == 0)
+	if (*ordinary && strcmp((*ordinary)->addr, want) == 0)
 		return;
-	retire(t, &t->fwd.current, now_ms);
-	retire(t, &t->fwd.urgent, now_ms);
+	retire_all(t, now_ms);
 	if (want[0] != '\0')
-		t->fwd.current = uplink_new(t, want);
+		*ordinary = uplink_new(t, want);
 }
 
 static void expire_sent(struct http_uplink *u, uint64_t now_ms)
@@ -371,7 +378,8 @@ static uint64_t next_deadline(const struct http_thread *t, uint64_t now_ms)
 {
 	uint64_t next = t->fwd.waiting ? now_ms + LEADER_POLL_MS : UINT64_MAX;
 
-	next = sooner_deadline(t->fwd.urgent, sooner_deadline(t->fwd.current, next));
+	for (int rank = 0; rank < SVC_RANK_COUNT; rank++)
+		next = sooner_deadline(t->fwd.links[rank], next);
 	for (const struct http_uplink *u = t->fwd.old; u; u = u->next) {
 		next = sooner_deadline(u, next);
 		if (u->retire_ms < next)
@@ -418,8 +426,8 @@ uint64_t http_forward_turn(struct http_thread *t, uint64_t now_ms)
 	follow_leader(t, now_ms);
 	t->fwd.fresh = false;
 	carry_on_waiting(t, now_ms);
-	expire_sent(t->fwd.current, now_ms);
-	expire_sent(t->fwd.urgent, now_ms);
+	for (int rank = 0; rank < SVC_RANK_COUNT; rank++)
+		expire_sent(t->fwd.links[rank], now_ms);
 	sweep_old(t, now_ms);
 	return t->fwd.fresh ? now_ms : next_deadline(t, now_ms);
 }
@@ -440,8 +448,7 @@ void http_forward_fini(struct http_thread *t)
 {
 	drop_calls(t->fwd.waiting);
 	t->fwd.waiting = NULL;
-	retire(t, &t->fwd.current, 0);
-	retire(t, &t->fwd.urgent, 0);
+	retire_all(t, 0);
 	while (t->fwd.old) {
 		struct http_uplink *u = t->fwd.old;
 

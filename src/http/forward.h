@@ -5,7 +5,7 @@
  *     503 no_leader        503 outcome_unknown
  *
  * A call whose frame was handed to the link is never sent again. A link to a former leader stays until its answers are
- * in. Heartbeats and registrations have a link of their own. Thread: its http thread.
+ * in. Each rank of service/rank.h has a link of its own. Thread: its http thread.
  */
 #ifndef HTTP_FORWARD_H
 #define HTTP_FORWARD_H

@@ -6,9 +6,11 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/slab.h"
+#include "http/conn.h"
 #include "http/thread.h"
 #include "http/wire.h"
 #include "net/forward.h"
+#include "service/rank.h"
 
 struct http_inbound {
 	struct http_thread *thread;
@@ -104,6 +106,14 @@ static void end_link(struct http_inbound *in, const char *why)
 	in->link = NULL;
 }
 
+static bool take_bytes(struct http_thread *t, const struct http_call *c, size_t len)
+{
+	if (http_server_take_bytes(t->server, len))
+		return true;
+	return len > HTTP_REQUEST_FREE && svc_rank_is_session(t->svc, c->fields[HTTP_FIELD_SESSION]) &&
+	       http_conn_reclaim_bytes(t, len);
+}
+
 static void on_frame(void *arg, uint16_t type, struct slab *slab, const uint8_t *body, size_t len)
 {
 	struct http_inbound *in = arg;
@@ -131,7 +141,7 @@ static void on_frame(void *arg, uint16_t type, struct slab *slab, const uint8_t 
 	/* Which server it came through is known from the link's hello, not from what the frame says. */
 	snprintf(ic->call.rq.origin, sizeof(ic->call.rq.origin), "%s", in->from);
 	/* What was read already is refused all the same: the answer frees it, and the follower's client comes again. */
-	if (http_server_take_bytes(in->thread->server, len))
+	if (take_bytes(in->thread, &ic->call, len))
 		ic->held = len;
 	else
 		ic->call.overloaded = true;

@@ -203,6 +203,8 @@ void http_answer_put(struct buf *out, struct http_fixed *f, const struct svc_ans
 		buf_puts(out, "X-Veena-Contact-Ms: ");
 		buf_put_i64(out, style->contact_ms);
 		buf_puts(out, "\r\n");
+		if (style->is_stale)
+			buf_puts(out, "X-Veena-Stale: true\r\n");
 	}
 	put_rare_fields(out, a, style);
 	buf_puts(out, "\r\n");

@@ -35,6 +35,7 @@ struct http_answer_style {
 	bool is_private;      /* Cache-Control: no-store */
 	bool has_token;       /* the request has a bearer token */
 	bool shows_leader;    /* reads: X-Veena-Leader and X-Veena-Contact-Ms */
+	bool is_stale;        /* X-Veena-Stale */
 	const char *location; /* of a 302 */
 	int64_t contact_ms;
 	raft_index applied; /* X-Veena-Index of an answer that has none of its own */

@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -81,6 +82,8 @@ int http_server_new(const struct http_options *o, struct http_server **out, stru
 	    .admin_recovery = o->admin_recovery,
 	    .http_tls = o->tls,
 	    .cluster_tls = o->link_tls,
+	    .find_shortage = http_holders_find_shortage,
+	    .transport = s,
 	});
 	*out = s;
 	return 0;
@@ -194,6 +197,9 @@ static bool accept_one(struct http_thread *t)
 	if (t->connection_count >= t->server->connections_per_thread) {
 		victim = http_conn_victim(t, clock_mono_ms());
 		if (!victim) {
+			struct pollfd listener = { .fd = t->server->o.listen_fd, .events = POLLIN };
+
+			t->has_waiting_client = poll(&listener, 1, 0) > 0;
 			pause_listener(t, HTTP_ACCEPT_BACKOFF_MS);
 			return false;
 		}
@@ -303,6 +309,7 @@ static uint64_t accept_turn(struct http_thread *t, uint64_t now_ms)
 	if (now_ms < t->accept_again_ms)
 		return t->accept_again_ms;
 	t->accept_again_ms = 0;
+	t->has_waiting_client = false;
 	if (!t->stopping && t->listening)
 		ev_io_start(t->loop, &t->listen_io);
 	return UINT64_MAX;
@@ -471,6 +478,7 @@ struct http_thread *http_thread_new(struct http_server *s, struct ev_loop *loop)
 	if (s->o.limit_turns)
 		svc_limit_turns(t->svc);
 	http_forward_init(t);
+	http_holders_init(&t->holders);
 
 	ev_io_init(&t->listen_io, on_listen, s->o.listen_fd, EV_READ);
 	ev_io_init(&t->wake_io, on_wake, t->wake.fd, EV_READ);
@@ -505,6 +513,7 @@ void http_thread_free(struct http_thread *t)
 		http_conn_free(t->connections);
 	}
 	http_watch_room_fini(&t->watch);
+	http_holders_fini(&t->holders);
 	while (queue_take(t->links, &nl))
 		net_stream_close(&nl.stream);
 	ev_io_stop(t->loop, &t->listen_io);

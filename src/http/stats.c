@@ -135,6 +135,17 @@ static void put_watch_ends(const struct http_server *s, struct buf *out)
 	}
 }
 
+static void put_top_holder(const struct http_server *s, struct buf *out)
+{
+	struct svc_shortage shortage;
+
+	prom_put_head(out, "veena_http_top_client_connections", "gauge",
+	              "Connections of the client that holds the most, while the alarm connections_low is active.");
+	if (http_holders_find_shortage(s, &shortage))
+		buf_printf(out, "veena_http_top_client_connections{client=\"%s\"} %zu\n", shortage.holder,
+		           shortage.held);
+}
+
 void http_stats_write(const struct http_server *s, struct buf *out)
 {
 	put_routes(s, out);
@@ -150,5 +161,6 @@ void http_stats_write(const struct http_server *s, struct buf *out)
 		buf_printf(out, "%s %" PRIu64 "\n", plain[i].name, n);
 	}
 	put_watch_ends(s, out);
+	put_top_holder(s, out);
 	prom_put_process(out, s->started_unix_ms);
 }

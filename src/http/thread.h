@@ -17,10 +17,12 @@
 #include "base/queue.h"
 #include "base/wake.h"
 #include "http/call.h"
+#include "http/holders.h"
 #include "http/response.h"
 #include "http/server.h"
 #include "http/stats.h"
 #include "http/watch/watch.h"
+#include "service/rank.h"
 #include "service/service.h"
 
 struct http_conn;
@@ -29,11 +31,13 @@ struct http_uplink;
 
 /* Why a connection has a deadline. Each kind has one length of time, so each list stays sorted by appending. */
 enum http_deadline {
-	HTTP_DEADLINE_NONE,    /* the service or the forwarder watches the time */
-	HTTP_DEADLINE_IDLE,    /* between requests */
-	HTTP_DEADLINE_REQUEST, /* from a request's first byte to its last */
-	HTTP_DEADLINE_WRITE,   /* until the client has taken all that is written */
-	HTTP_DEADLINE_LINGER,  /* answered and closing: what still comes is thrown away */
+	HTTP_DEADLINE_NONE,        /* the service or the forwarder watches the time */
+	HTTP_DEADLINE_IDLE,        /* between requests */
+	HTTP_DEADLINE_MEMBER_IDLE, /* the same for a member's connection, which is evicted last */
+	HTTP_DEADLINE_SILENT,      /* from accept until the first byte, also that of a TLS handshake */
+	HTTP_DEADLINE_REQUEST,     /* from a request's first byte to its last */
+	HTTP_DEADLINE_WRITE,       /* until the client has taken all that is written */
+	HTTP_DEADLINE_LINGER,      /* answered and closing: what still comes is thrown away */
 	HTTP_DEADLINE_END,
 };
 
@@ -51,6 +55,7 @@ enum http_deadline {
 
 struct http_list {
 	struct http_conn *first, *last;
+	size_t count;
 };
 
 struct http_server {
@@ -82,6 +87,7 @@ struct http_thread {
 	uint64_t stop_began_ms;
 	uint64_t accept_again_ms; /* 0: no pause */
 	uint32_t accept_backoff_ms;
+	bool has_waiting_client; /* during that pause: a client waits for a connection to end */
 
 	uint64_t timer_ms;             /* when it fires; never later than the next deadline */
 	struct http_conn *connections; /* all */
@@ -89,6 +95,7 @@ struct http_thread {
 	struct http_conn *resume; /* stopped at a bound with requests still in hand */
 	struct http_conn *dead;   /* closed, freed at the end of the turn */
 	struct http_watch_room watch;
+	struct http_holders holders;
 	size_t backups; /* being sent */
 	size_t connection_count;
 	size_t unsent; /* bytes waiting in all connections but streams */
@@ -100,9 +107,10 @@ struct http_thread {
 
 	struct http_inbound *inbound; /* links that other servers forward over */
 	struct {
-		struct http_uplink *current; /* to the leader; NULL: none is known, or it is this node */
-		struct http_uplink *urgent;  /* a second link to it, opened by the first heartbeat or registration */
-		struct http_uplink *old;     /* to former leaders that still owe answers */
+		/* To the leader, one for each rank. The ordinary one is NULL if no leader is known or if it is this
+		 * node. The others are opened by their first request. */
+		struct http_uplink *links[SVC_RANK_COUNT];
+		struct http_uplink *old; /* to former leaders that still owe answers */
 		struct http_call *waiting, *waiting_last;
 		uint64_t version; /* of the node status followed so far, plus 1 */
 		uint64_t next_id;

@@ -1,27 +1,25 @@
 #include "service/backlog.h"
 
 #include "base/clock.h"
+#include "service/rank.h"
 #include "service/session_header.h"
 #include "service/write.h"
 
 #define TURN_NS 4000000       /* for requests as they arrive, and as much again for the queue */
 #define BULK_BYTES (4u << 10) /* A request with a larger body does not overtake the queue. */
 
-bool svc_op_is_urgent(enum svc_op op)
-{
-	return op == SVC_HEALTHZ || op == SVC_READYZ || (svc_ops[op].write && svc_ops[op].write->urgent);
-}
-
 bool svc_has_backlog(const struct svc *s)
 {
-	return s->backlog.begun.first || s->backlog.fresh.first;
+	return s->backlog.members.first || s->backlog.begun.first || s->backlog.fresh.first;
 }
 
 bool svc_backlog_admits(struct svc *s, const struct svc_request *rq)
 {
-	if (!s->backlog.enabled || svc_op_is_urgent(rq->op))
+	const enum svc_rank rank = svc_rank_of(rq);
+
+	if (!s->backlog.enabled || rank == SVC_RANK_URGENT)
 		return true;
-	if (rq->body.len > BULK_BYTES && svc_has_backlog(s))
+	if (s->backlog.members.first || (rq->body.len > BULK_BYTES && svc_has_backlog(s)))
 		return false;
 	const uint64_t now_ns = clock_mono_ns();
 
@@ -34,11 +32,22 @@ void svc_backlog_add(struct svc_task *t, enum svc_wake why, bool has_begun)
 {
 	struct svc_task_queue *q = has_begun ? &t->svc->backlog.begun : &t->svc->backlog.fresh;
 
+	if (t->rq.is_of_member)
+		q = &t->svc->backlog.members;
 	t->state = SVC_TASK_QUEUED;
 	t->queued_why = why;
 	t->queued_next = NULL;
 	*(q->first ? &q->last->queued_next : &q->first) = t;
 	q->last = t;
+}
+
+static void run_first(struct svc_task_queue *q)
+{
+	struct svc_task *t = q->first;
+
+	q->first = t->queued_next;
+	t->state = SVC_TASK_RUNNING;
+	t->resume(t, t->queued_why);
 }
 
 void svc_backlog_turn(struct svc *s)
@@ -47,14 +56,17 @@ void svc_backlog_turn(struct svc *s)
 		return;
 	const uint64_t ends_ns = clock_mono_ns() + TURN_NS;
 
-	do {
-		struct svc_task_queue *q = s->backlog.begun.first ? &s->backlog.begun : &s->backlog.fresh;
-		struct svc_task *t = q->first;
-
-		q->first = t->queued_next;
-		t->state = SVC_TASK_RUNNING;
-		t->resume(t, t->queued_why);
-	} while (svc_has_backlog(s) && clock_mono_ns() < ends_ns);
+	while (s->backlog.members.first) {
+		run_first(&s->backlog.members);
+		if (clock_mono_ns() >= ends_ns)
+			break;
+	}
+	/* One other request runs even if the members have used the whole turn, so an operator is never shut out. */
+	while (s->backlog.begun.first || s->backlog.fresh.first) {
+		run_first(s->backlog.begun.first ? &s->backlog.begun : &s->backlog.fresh);
+		if (clock_mono_ns() >= ends_ns)
+			break;
+	}
 }
 
 void svc_limit_turns(struct svc *s)

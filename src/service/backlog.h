@@ -1,5 +1,6 @@
 /* Bound the work that an HTTP thread does between two polls of its sockets, so that heartbeats never wait for bulk
- * requests. Once a turn has used its time, further steps wait in a queue. Urgent writes and probes never wait.
+ * requests. Once a turn has used its time, further steps wait in a queue. Urgent requests never wait, and
+ * those of members leave the queue first; see rank.h.
  * Thread: the HTTP thread that owns the struct svc. */
 #ifndef SERVICE_BACKLOG_H
 #define SERVICE_BACKLOG_H

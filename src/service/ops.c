@@ -105,6 +105,8 @@ PARAM(attach_epoch, "attach_epoch", "The attach epoch that the data belongs to",
 PARAM(domains, "domains", "Comma-separated domains to watch; the default is all");
 PARAM(watch_since, "since", "Start after this log index", .type = SVC_PARAM_NUMBER);
 PARAM(initial, "initial", "Send the current state first", FLAG(initial));
+PARAM(allow_stale, "allow_stale", "Send the initial state even if this node is not in sync with a leader",
+      FLAG(allow_stale));
 PARAM(changes, "changes", "After the first table, send only the routes that have changed", FLAG(only_changes));
 PARAM(cluster, "cluster", "Fail unless the cluster has this id", TEXT(cluster));
 PARAM(seen_index, "seen_index", "The highest index that the broker has acted on", NUMBER(seen_index),

@@ -61,6 +61,7 @@ enum svc_op_flag {
 	/* A long read that cannot be paged. Until its handler sets a status, it is called again with the same answer
 	 * and a new transaction, and other requests run in between. */
 	OP_STEPS = 1 << 13,
+	OP_MEMBER_READ = 1 << 14, /* a read of one record, which has a member's rank if it carries a session */
 };
 
 enum svc_param_type { SVC_PARAM_TEXT, SVC_PARAM_NUMBER, SVC_PARAM_FLAG, SVC_PARAM_PAIR };

@@ -31,6 +31,8 @@ struct svc_shared *svc_shared_new(const struct svc_shared_options *o)
 	sh->admin_password = o->admin_password;
 	sh->http_tls = o->http_tls;
 	sh->cluster_tls = o->cluster_tls;
+	sh->find_shortage = o->find_shortage;
+	sh->transport = o->transport;
 	sh->secrets = o->secrets;
 	sh->remote_rules = o->remotes;
 	sh->remote_limiter = svc_remote_limiter_new();

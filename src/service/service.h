@@ -113,6 +113,7 @@ struct svc_request {
 	uint64_t since_ms, until_ms; /* Unix time of a replayed period; 0: not given */
 	uint32_t domains;            /* of a watch: bit per enum fsm_domain; 0: none named */
 	bool initial;                /* of a watch: the state first */
+	bool allow_stale;            /* of a watch: that state, even from a node that is out of sync */
 	bool only_changes;           /* of a watch of routes: patches after the first table */
 	struct str topics_of;        /* of a watch: only this member's topics */
 	raft_index seen_index;       /* the highest index that a broker has acted on */
@@ -123,6 +124,10 @@ struct svc_request {
 	bool learns_servers;                /* X-Veena-Learns: true */
 	struct str idem_key;                /* a write: Idempotency-Key; empty: none */
 	uint64_t request_hash;              /* of what makes the request the same one under its key */
+
+	/* see rank.h */
+	bool is_of_member;
+	struct str watching_member; /* of a member's watch: its id */
 };
 
 #define SVC_ETAG_SIZE 36 /* two numbers of 16 hex digits, '-', quotes, NUL */
@@ -160,6 +165,17 @@ struct svc_remote_rules {
 	size_t port_count;
 };
 
+#define SVC_HOLDER_MAX 80
+
+/* The transport is running out of connections. */
+struct svc_shortage {
+	size_t open, limit;
+	char holder[SVC_HOLDER_MAX]; /* the client with the most, such as "user app" */
+	size_t held;
+};
+/* Returns false if there is no shortage. Any thread. */
+typedef bool svc_shortage_fn(const void *transport, struct svc_shortage *out);
+
 struct svc_shared_options {
 	struct node *node;
 	const char *data_dir;       /* for the disk's figures; borrowed */
@@ -174,6 +190,8 @@ struct svc_shared_options {
 	const char *admin_password; /* auth: of the root user, should this node make it; NULL: a random one. Borrowed */
 	const char *admin_recovery; /* also accepted for the root user until its password changes; may be NULL */
 	struct net_tls *http_tls, *cluster_tls; /* for alarms and metrics; borrowed; may be NULL */
+	svc_shortage_fn *find_shortage;         /* for an alarm; may be NULL */
+	const void *transport;
 };
 struct svc_shared *svc_shared_new(const struct svc_shared_options *o);
 struct fsm_progress *svc_shared_log_ends(struct svc_shared *sh); /* for the control plane to read */
@@ -214,7 +232,6 @@ bool svc_prepare_sleep(struct svc *s, uint64_t *next_ms);
 /* From now on, postpone requests once a turn has run for a few milliseconds. svc_prepare_sleep ends a turn. */
 void svc_limit_turns(struct svc *s);
 bool svc_has_backlog(const struct svc *s);
-bool svc_op_is_urgent(enum svc_op op);       /* Overload neither delays nor rejects heartbeats and probes. */
 size_t svc_outstanding(const struct svc *s); /* operations not yet answered */
 
 /* The node's status, copied when it moved; borrowed until the next call. `version` (may be NULL) moves when it does. */

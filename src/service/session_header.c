@@ -4,12 +4,16 @@
 
 #include "model/rules.h"
 
-struct str svc_session_member(const struct svc_task *t)
+struct str svc_session_header_member(struct str header)
 {
-	const struct str header = t->rq.session;
 	const char *colon = header.len ? memchr(header.p, ':', header.len) : NULL;
 
 	return (struct str){ header.p, colon ? (size_t)(colon - header.p) : header.len };
+}
+
+struct str svc_session_member(const struct svc_task *t)
+{
+	return svc_session_header_member(t->rq.session);
 }
 
 struct str svc_presented_session(const struct svc_task *t, struct str id)

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "service/backlog.h"
+#include "service/rank.h"
 #include "service/task.h"
 
 #define ARENA_KEEP (16u << 10) /* a task that used more gives its memory back */
@@ -266,6 +267,7 @@ static void take_completions(struct svc *s)
 
 		assert(t->owed && t->generation == c.generation);
 		t->owed = false;
+		svc_rank_return_allowance(t);
 		if (t->state == SVC_TASK_ABANDONED) {
 			t->state = SVC_TASK_FREE;
 			s->free_slots[s->free_count++] = t->slot;

@@ -65,6 +65,9 @@ struct svc_shared {
 	struct fsm_progress *leos; /* progress.h */
 	/* Each of these copies the database on the work pool, so only one runs at a time. */
 	_Atomic bool is_writing_backup, is_replaying;
+	_Atomic size_t overtaking_bytes; /* see svc_rank_take_allowance */
+	svc_shortage_fn *find_shortage;
+	const void *transport;
 };
 
 enum svc_task_state {
@@ -103,6 +106,7 @@ struct svc_task {
 	void (*resume)(struct svc_task *t, enum svc_wake why);
 	struct svc_task *queued_next; /* SVC_TASK_QUEUED */
 	enum svc_wake queued_why;
+	size_t overtaking_bytes;            /* its proposal's share of the members' allowance */
 	struct svc_member_wait member_wait; /* SVC_TASK_MEMBER */
 
 	struct svc_request rq; /* a copy; its texts are the caller's */
@@ -148,7 +152,7 @@ struct svc {
 	struct {
 		bool enabled;
 		uint64_t turn_ends_ns; /* 0 until the turn's first request */
-		struct svc_task_queue begun, fresh;
+		struct svc_task_queue members, begun, fresh;
 	} backlog;
 	struct svc_watched_topic {         /* the last one that was rendered, since many streams need the same */
 		raft_index state, created; /* `created` is 0 if it is unknown. */

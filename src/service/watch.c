@@ -58,7 +58,7 @@ int svc_watch_get(struct svc *s, struct store_txn *txn, const struct svc_request
 		svc_fail(a, 403, "forbidden", "domains", "only admins can watch users");
 		return 0;
 	}
-	if (!is_fresh(s, a))
+	if (!(rq->initial && rq->allow_stale) && !is_fresh(s, a))
 		return 0;
 	const raft_index floor = fsm_changes_floor(s->shared->fsm);
 

@@ -11,6 +11,7 @@
 #include "service/auth/auth.h"
 #include "service/describe/change.h"
 #include "service/idem.h"
+#include "service/rank.h"
 #include "store/store.h"
 
 #define PLANS_MAX 8 /* checks of a write with `replans` whose entries are rejected at apply */
@@ -444,7 +445,9 @@ void svc_write_propose(struct svc_task *t)
 	if (svc_ops[t->rq.op].audit && log_enabled(LOG_LEVEL_INFO))
 		t->change = svc_describe_proposal(p.entry, &t->arena);
 	t->resume = on_proposed;
+	p.urgent = p.urgent || svc_rank_take_allowance(t, &p);
 	if (!node_propose(t->svc->shared->node, &p)) {
+		svc_rank_return_allowance(t);
 		svc_write_fail(t, 503, "overloaded", "none",
 		               "too many writes are queued on the leader; nothing was done, try again");
 		return;

@@ -75,7 +75,7 @@ bench-agent: all $(OLD_VEENAD) $(B)/release/lib/proc.so ## Benchmark a large age
 	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/agent.lua
 
 .PHONY: bench-failures
-bench-failures: all $(B)/release/lib/proc.so ## Benchmark the detection of crashed and broken leaders (PART='crash fault calm' ROUNDS=3)
+bench-failures: all $(B)/release/lib/proc.so ## Benchmark the detection of crashed and broken leaders (PART='crash stalled listing fault calm' ROUNDS=3)
 	$(call install_debs,$(TEST_DEBS) $(REDIS_DEBS))
 	@$(on_idle) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/failures.lua
 

@@ -1,5 +1,6 @@
 -- How long writes pause when a leader crashes or fails, and whether a healthy fleet is left alone. Default settings.
 
+local bad_clients = require "cluster.bad_clients"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local redis = require "cluster.redis"
@@ -38,21 +39,51 @@ end
 -- Each part adds its measurements to `results`.
 local parts = {}
 
-function parts.crash(c, results)
+local CRASH = "`kill -9` of a Redis leader, to the next confirmed write"
+
+-- Returns the pause in the writes. `disturb` runs before the crash.
+local function measure_crash(c, disturb)
 	redis.begin(c, 3)
 	post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
 	local leader = redis.wait_in_sync(c)[1].owner_id
 	redis.start_traffic(c, 1, 0.02)
+	if disturb then disturb() end
 	proc.sleep_ms(6000 + math.random(3000))
 	local port = redis.write_after(c, "kv-0", 0) and redis.primary(c, "kv-0")
 	local pids, killed = { c.agents[leader].pid, redis.pid(port) }, proc.now_ms()
 	for _, pid in ipairs(pids) do proc.kill(pid, proc.SIGKILL) end
-	results.add("`kill -9` of a Redis leader, to the next confirmed write", eventually(30000, "a write", function()
+	local pause_ms = eventually(30000, "a write", function()
 		for _, write in ipairs(redis.writes(c, "kv-0")) do
 			if write.to > killed and write.port ~= port then return write.to - killed end
 		end
-	end))
+	end)
 	assert(redis.count_lost(c, "kv-0") == 0, "confirmed writes were lost")
+	return pause_ms
+end
+
+function parts.crash(c, results)
+	results.add(CRASH, measure_crash(c))
+end
+
+-- The same crash beside other clients, with the goal for the ratio of its median to that of the idle servers.
+local STALLED = { name = "The same, beside 3,000 stalled watchers on each server", goal = 2 }
+local LISTING = { name = "The same, beside 2,000 clients that list assignments", goal = 3 }
+
+function parts.stalled(c, results)
+	results.add(STALLED.name, measure_crash(c, function()
+		bad_clients.set_up(c)
+		bad_clients.start(c, "stall", 3000, "/v1/watch")
+		bad_clients.make_noise(c, 3 << 20) -- The watchers stay just short of the limit at which they are closed.
+	end))
+end
+
+-- All clients use the Raft leader, which also has to decide the failover.
+function parts.listing(c, results)
+	results.add(LISTING.name, measure_crash(c, function()
+		bad_clients.set_up(c)
+		post(c, "/v1/topics", { name = "wide", stateless = true, partitions = 100 }, 201)
+		bad_clients.start(c, "list", 2000, "/v1/assignments?limit=1000", { c:leader() })
+	end))
 end
 
 function parts.fault(c, results)
@@ -103,21 +134,29 @@ function results.count(name, handovers)
 	print(("Handovers of 12 healthy leaders during %s: %d"):format(name, handovers))
 end
 
-for part in (os.getenv("PART") or "crash fault calm"):gmatch("%S+") do
+for part in (os.getenv("PART") or "crash stalled listing fault calm"):gmatch("%S+") do
 	for _ = 1, part == "calm" and 1 or ROUNDS do
 		local c = harness.new { auth = redis.PASSWORD, flags = { "--own-partitions", "off" } }
 		local ok, problem = pcall(function()
 			c:start()
-			assert(parts[part], "PART must be crash, fault or calm")(c, results)
+			assert(parts[part], "PART must be crash, stalled, listing, fault or calm")(c, results)
 		end)
 		c:close()
 		assert(ok, problem)
 	end
 end
 print("| Measurement | Median | Range | Ratio to `failover_after_s` |\n|---|---|---|---|")
+local medians = {}
 for _, name in ipairs(names) do
 	local ms = times[name]
 	table.sort(ms)
 	local median = (ms[(#ms + 1) // 2] + ms[#ms // 2 + 1]) / 2
 	print(("| %s | %.0f ms | %.0f to %.0f ms | %.2f |"):format(name, median, ms[1], ms[#ms], median / FAILOVER_MS))
+	medians[name] = median
+end
+for _, case in ipairs { STALLED, LISTING } do
+	if medians[CRASH] and medians[case.name] then
+		local ratio = medians[case.name] / medians[CRASH]
+		print(("%s: %.2f times as long as on idle servers; the goal is at most %d"):format(case.name, ratio, case.goal))
+	end
 end

@@ -42,6 +42,8 @@ local CASES = {
 	{ ['veena_alarm{code="token_expiring"'] = 1, veena_broker_token_not_after_seconds = 86400,
 		fires = { VeenaAlarm = "ticket", VeenaTokenExpiresToday = "page" } },
 	{ veena_broker_token_not_after_seconds = 7200, fires = {} }, -- a short-lived token that is rotated in time
+	{ ['veena_alarm{code="connections_low"'] = 1, ['veena_http_top_client_connections{client="user app"'] = 13000,
+		fires = { VeenaConnectionsLow = "ticket" } },
 	{ ['veena_alarm{code="clock_skew"'] = 1, fires = { VeenaAlarm = "ticket" } },
 	{ veena_metastore_snapshot_failures_total = "0+1x1500", fires = { VeenaSnapshotFails = "ticket" } },
 	{ ['veena_control_paused{kind="drain"'] = 1, at = "1450m", fires = { VeenaPaused = "ticket" } },

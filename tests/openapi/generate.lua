@@ -44,6 +44,7 @@ local RESPONSE_HEADERS = {
 	{ "ALL", "X-Veena-Index", "uint", "The log index that a read reflects, or at which a write committed" },
 	{ "READ", "X-Veena-Leader", "string", "The leader; empty if unknown" },
 	{ "READ", "X-Veena-Contact-Ms", "int", "Time since the last contact with the leader; -1 if there was none" },
+	{ "READ", "X-Veena-Stale", "(true)", "This node may lack recent changes; only for a request with X-Veena-Client" },
 	{ "TAGGED", "ETag", "string", "For If-Match and If-None-Match, if the resource has one" },
 	{ "WRITE", "X-Veena-Applied", "(no)", "The write committed, but this node has not applied it yet" },
 	{ "IDEM_KEY", "Idempotency-Replayed", "(true)", "This is the stored response to an earlier request" },

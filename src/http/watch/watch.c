@@ -31,6 +31,8 @@ static const char *const end_texts[HTTP_WATCH_ENDS] = {
 	[HTTP_WATCH_END_FORBIDDEN] = "permission for this watch was revoked",
 	[HTTP_WATCH_END_STOPPED] = "this node stopped applying; resume at another node",
 	[HTTP_WATCH_END_NOT_READY] = "this node is shutting down or cannot read its replica; resume at another node",
+	[HTTP_WATCH_END_OVERLOADED] =
+	    "this node has too many watchers, and this client has the most; close unused watches",
 };
 
 /* ---- ends ---- */
@@ -53,6 +55,7 @@ static void leave(struct http_watch *w, enum http_watch_end why)
 		return;
 	watch_part(w);
 	watch_routes_leave(w);
+	watch_slot_free(w);
 	if (w->state == STATE) {
 		t->watch.states--;
 		t->watch.fresh = true; /* A queued stream can take its slot. */
@@ -170,15 +173,20 @@ static void offer_change(struct http_watch_room *r, const struct fsm_change *c)
 
 static void doom_list(struct http_watch_list *l, size_t which, enum http_watch_end why)
 {
-	for (struct http_watch *w = l->first; w; w = w->links[which].next)
-		doom(w, why);
+	for (struct http_watch *w = l->first; w; w = w->links[which].next) {
+		if (why != HTTP_WATCH_END_STALE || !w->allows_stale)
+			doom(w, why);
+	}
 }
 
 /* Every stream is in at least one of these lists. */
 static void doom_all(struct http_watch_room *r, enum http_watch_end why)
 {
-	doom_list(&r->queued, LINK_READING, why);
-	doom_list(&r->reading, LINK_READING, why);
+	for (int tier = 0; tier < HTTP_WATCH_TIERS; tier++) {
+		doom_list(&r->queued[tier], LINK_READING, why);
+		doom_list(&r->reading[tier], LINK_READING, why);
+	}
+	doom_list(&r->blocked, LINK_READING, why);
 	doom_list(&r->progress, LINK_PROGRESS, why);
 	doom_list(&r->quick_progress, LINK_PROGRESS, why);
 }
@@ -239,10 +247,9 @@ static void send_progress(struct http_watch *w, uint64_t now_ms)
 
 static void become_live(struct http_watch *w)
 {
-	struct http_watch_room *r = watch_room(w);
-
 	fsm_changes_leave(&w->pos);
-	watch_unlink(&r->reading, w, LINK_READING);
+	watch_wait_in(w, NULL);
+	watch_limit_socket(w);
 	w->state = LIVE;
 	w->owed = 0;
 	w->line_open = false;
@@ -262,7 +269,7 @@ static void become_behind(struct http_watch *w)
 	w->state = BEHIND;
 	w->owed = 0;
 	watch_join(w);
-	watch_link(&r->reading, w, LINK_READING);
+	watch_wait_in(w, watch_reading_list(w));
 }
 
 /* The list is read no further here than it was given to those that are live: there the stream is one of them. */
@@ -337,6 +344,7 @@ static void give_state(struct http_watch *w)
 	watch_put_synced(w, w->at);
 	svc_state_free(w->given);
 	w->given = NULL;
+	w->allows_stale = false;
 	r->states--;
 	become_behind(w);
 }
@@ -350,8 +358,7 @@ static void begin_state(struct http_watch *w)
 		doom(w, HTTP_WATCH_END_NOT_READY);
 		return;
 	}
-	watch_unlink(&t->watch.queued, w, LINK_READING);
-	watch_link(&t->watch.reading, w, LINK_READING);
+	watch_wait_in(w, watch_reading_list(w));
 	w->state = STATE;
 	t->watch.states++;
 }
@@ -393,17 +400,6 @@ const char *http_watch_content_type(const struct http_conn *c)
 	return wants_sse(c) ? "text/event-stream" : "application/x-ndjson";
 }
 
-/* An eighth of the connections is for those who ask and go. */
-bool http_watch_has_room(const struct http_thread *t, struct svc_answer *a)
-{
-	const size_t max = t->server->connections_per_thread;
-
-	if (t->watch.count < max - max / 8)
-		return true;
-	svc_fail(a, 503, "overloaded", NULL, "too many watchers on this node; try another node");
-	return false;
-}
-
 static void open_room(struct http_thread *t)
 {
 	struct http_watch_room *r = &t->watch;
@@ -431,7 +427,9 @@ void http_watch_begin(struct http_conn *c)
 		w->filter.command_format = rq->client_format;
 	if (w->filter.topics_of[0])
 		w->sent_topics = mem_zalloc(sizeof(*w->sent_topics));
+	w->allows_stale = rq->initial && rq->allow_stale;
 	c->watch = w;
+	watch_slot_take(w);
 	open_room(t);
 	t->watch.count++;
 	atomic_store_explicit(&t->stats.watchers, t->watch.count, memory_order_relaxed);
@@ -444,14 +442,14 @@ void http_watch_begin(struct http_conn *c)
 		become_live(w);
 		watch_routes_mark(w, t->watch.index);
 	} else if (rq->initial) {
-		watch_link(&t->watch.queued, w, LINK_READING);
+		watch_wait_in(w, &t->watch.queued[w->tier]);
 	} else if (!rq->has_since) {
 		become_live(w);
 	} else if (fsm_changes_seek(node_fsm(t->server->node), rq->since, &w->pos) == 0) {
 		w->at = rq->since;
 		become_behind(w);
 	} else {
-		watch_link(&t->watch.queued, w, LINK_READING);
+		watch_wait_in(w, &t->watch.queued[w->tier]);
 		doom(w, HTTP_WATCH_END_COMPACTED);
 	}
 }
@@ -491,8 +489,11 @@ static void check_all(struct http_thread *t, uint64_t now_ms)
 	if (changed)
 		r->users = svc_watch_users_version(t->svc);
 	r->expiry_check_ms = now_ms + EXPIRY_CHECK_MS;
-	check_access(t, &r->queued, LINK_READING, changed);
-	check_access(t, &r->reading, LINK_READING, changed);
+	for (int tier = 0; tier < HTTP_WATCH_TIERS; tier++) {
+		check_access(t, &r->queued[tier], LINK_READING, changed);
+		check_access(t, &r->reading[tier], LINK_READING, changed);
+	}
+	check_access(t, &r->blocked, LINK_READING, changed);
 	check_access(t, &r->progress, LINK_PROGRESS, changed);
 	check_access(t, &r->quick_progress, LINK_PROGRESS, changed);
 }
@@ -554,35 +555,55 @@ static void say_progress(const struct http_watch_list *l, uint64_t now_ms)
 		send_progress(l->first, now_ms);
 }
 
+/* Some of the slots are for members only, because a client that stops reading keeps its slot for seconds. */
 static void admit_readers(struct http_thread *t)
 {
 	struct http_watch_room *r = &t->watch;
+	const size_t threads = t->server->o.thread_count;
+	const size_t slots = (HTTP_WATCH_STATES + threads - 1) / threads;
+	const size_t reserved = slots > 1 ? (slots + 7) / 8 : 0;
 	struct http_watch *next;
 
-	for (struct http_watch *w = r->queued.first; w && r->states * t->server->o.thread_count < HTTP_WATCH_STATES;
-	     w = next) {
-		next = w->links[LINK_READING].next;
-		if (!w->is_doomed)
-			begin_state(w);
+	for (int tier = 0; tier < HTTP_WATCH_TIERS; tier++) {
+		const size_t limit = tier == HTTP_WATCH_OF_MEMBER ? slots : slots - reserved;
+
+		for (struct http_watch *w = r->queued[tier].first; w && r->states < limit; w = next) {
+			next = w->links[LINK_READING].next;
+			if (!w->is_doomed)
+				begin_state(w);
+		}
 	}
 }
 
-/* Refill, in rotation, the streams whose clients have read everything. The others continue when their sockets drain. */
-static void fill_readers(struct http_watch_room *r)
+static bool has_queued(const struct http_watch_room *r)
 {
-	struct http_watch *ready[TURN_FILLS];
+	for (int tier = 0; tier < HTTP_WATCH_TIERS; tier++) {
+		if (r->queued[tier].first)
+			return true;
+	}
+	return false;
+}
+
+/* Refill, in rotation, up to `limit` streams whose clients have read everything. Returns how many there were. */
+static size_t fill_list(struct http_watch_room *r, struct http_watch_list *l, size_t limit)
+{
+	struct http_watch *ready[TURN_FILLS], *next;
 	size_t count = 0;
 
-	for (struct http_watch *w = r->reading.first; w && count < TURN_FILLS; w = w->links[LINK_READING].next) {
-		if (http_conn_unsent(w->conn) == 0 && !w->is_doomed)
+	for (struct http_watch *w = l->first; w && count < limit; w = next) {
+		next = w->links[LINK_READING].next;
+		if (w->is_doomed)
+			continue;
+		if (http_conn_unsent(w->conn) == 0)
 			ready[count++] = w;
-		else if (w->state == STATE && svc_state_is_stalled(w->given, r->queued.first != NULL))
+		else if (w->state != STATE)
+			watch_wait_in(w, &r->blocked);
+		else if (svc_state_is_stalled(w->given, has_queued(r)))
 			doom(w, HTTP_WATCH_END_SLOW);
 	}
-	r->fresh |= count == TURN_FILLS;
+	r->fresh |= count == limit;
 	for (size_t i = 0; i < count; i++) {
-		watch_unlink(&r->reading, ready[i], LINK_READING);
-		watch_link(&r->reading, ready[i], LINK_READING);
+		watch_wait_in(ready[i], l);
 		if (ready[i]->is_routes)
 			send_routes(ready[i]);
 		else if (ready[i]->state == STATE)
@@ -590,6 +611,26 @@ static void fill_readers(struct http_watch_room *r)
 		else
 			read_on(ready[i]);
 	}
+	return count;
+}
+
+/* Each tier leaves one fill to each later tier, so that none starves. */
+static void fill_readers(struct http_watch_room *r)
+{
+	size_t left = TURN_FILLS;
+
+	for (size_t tier = 0; tier < HTTP_WATCH_TIERS; tier++)
+		left -= fill_list(r, &r->reading[tier], left - (HTTP_WATCH_TIERS - 1 - tier));
+}
+
+void http_watch_note_drained(struct http_watch *w)
+{
+	struct http_watch_room *r = watch_room(w);
+
+	if (w->waits_in != &r->blocked)
+		return;
+	watch_wait_in(w, watch_reading_list(w));
+	r->fresh = true;
 }
 
 uint64_t http_thread_late_since_ms(const struct http_thread *t)

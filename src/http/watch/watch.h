@@ -49,7 +49,8 @@ struct svc_answer;
 	X(STALE, "stale")                                                                                              \
 	X(FORBIDDEN, "forbidden")                                                                                      \
 	X(STOPPED, "stopped")                                                                                          \
-	X(NOT_READY, "not_ready")
+	X(NOT_READY, "not_ready")                                                                                      \
+	X(OVERLOADED, "overloaded")
 
 enum http_watch_end {
 #define HTTP_WATCH_END_ENUM(id, word) HTTP_WATCH_END_##id,
@@ -65,22 +66,32 @@ struct http_watch_list {
 	struct http_watch *first, *last;
 };
 
+/* The order in which streams get a slot for their initial state, and a share of each turn. */
+enum http_watch_tier {
+	HTTP_WATCH_OF_MEMBER,
+	HTTP_WATCH_OF_FEW,  /* its client has few watches, as an operator does */
+	HTTP_WATCH_OF_MANY, /* its client has many, which may all have stopped reading */
+	HTTP_WATCH_TIERS,
+};
+
 /* The streams of a thread. Zeroed is none. */
 struct http_watch_room {
 	struct http_watch_list domains[FSM_DOMAIN_COUNT];   /* LIVE and BEHIND, without those in `members` */
 	struct http_watch_list members[HTTP_WATCH_MEMBERS]; /* the same, of assignments, with member= */
-	struct http_watch_list queued, reading;             /* reading: STATE and BEHIND */
-	struct http_watch_list progress;                    /* LIVE, the next one due first */
-	struct http_watch_list quick_progress;              /* the same, for the shorter interval */
-	struct http_watch_list dirty;                       /* given something in this turn */
-	struct http_watch_list deferred;                    /* brokers whose lines wait for the next send */
-	uint64_t sends_paid_us;                             /* when the sends so far are within the rate again */
-	struct fsm_change_pos pos;                          /* of the LIVE ones */
-	raft_index index;                                   /* all changes up to it were given to them */
-	raft_index users;                                   /* version of the users at which all were allowed */
-	uint64_t expiry_check_ms;                           /* monotonic time of the next check for expired tokens */
-	raft_index late_index;                              /* It was applied, but not yet sent, */
-	uint64_t late_since_ms;                             /* at this time. */
+	struct http_watch_list queued[HTTP_WATCH_TIERS];
+	struct http_watch_list reading[HTTP_WATCH_TIERS]; /* STATE and BEHIND */
+	struct http_watch_list blocked;        /* taken from `reading` until the client reads what it was sent */
+	struct http_watch_list progress;       /* LIVE, the next one due first */
+	struct http_watch_list quick_progress; /* the same, for the shorter interval */
+	struct http_watch_list dirty;          /* given something in this turn */
+	struct http_watch_list deferred;       /* brokers whose lines wait for the next send */
+	uint64_t sends_paid_us;                /* when the sends so far are within the rate again */
+	struct fsm_change_pos pos;             /* of the LIVE ones */
+	raft_index index;                      /* all changes up to it were given to them */
+	raft_index users;                      /* version of the users at which all were allowed */
+	uint64_t expiry_check_ms;              /* monotonic time of the next check for expired tokens */
+	raft_index late_index;                 /* It was applied, but not yet sent, */
+	uint64_t late_since_ms;                /* at this time. */
 	size_t count, states;
 	size_t lines;                                              /* of the current push */
 	uint64_t change;                                           /* number of the one being offered */
@@ -93,13 +104,15 @@ struct http_watch_room {
 /* Is this answer the beginning of a stream? Then of this type. */
 const char *http_watch_content_type(const struct http_conn *c);
 bool http_watch_is_begun(const struct http_conn *c, const struct svc_answer *a);
-/* No room for another one: `a` becomes the refusal. */
-bool http_watch_has_room(const struct http_thread *t, struct svc_answer *a);
+/* Finds a slot for the connection's watch, which may end another client's. False: `a` becomes the refusal. */
+bool http_watch_make_room(struct http_conn *c, struct svc_answer *a);
 /* Its head is in the connection's `out`. */
 void http_watch_begin(struct http_conn *c);
 /* Ends with an error line; the connection closes when that is sent. */
 void http_watch_end(struct http_watch *w, enum http_watch_end why);
-void http_watch_free(struct http_watch *w); /* its connection is closed; accepts NULL */
+void http_watch_free(struct http_watch *w);         /* its connection is closed; accepts NULL */
+void http_watch_note_drained(struct http_watch *w); /* its connection has nothing left to send */
+struct http_conn *http_watch_conn(const struct http_watch *w);
 
 /* Gives on what has changed; returns the next monotonic deadline in ms (UINT64_MAX: none). */
 uint64_t http_watch_turn(struct http_thread *t, uint64_t now_ms);

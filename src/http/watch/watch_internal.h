@@ -9,7 +9,16 @@
 #include "http/watch/watch.h"
 #include "service/watch_topics.h"
 
-enum link { LINK_MEMBER, LINK_READING, LINK_PROGRESS, LINK_DIRTY, LINK_DEFERRED, LINK_ROUTES, LINK_DOMAIN };
+enum link {
+	LINK_MEMBER,
+	LINK_READING,
+	LINK_PROGRESS,
+	LINK_DIRTY,
+	LINK_DEFERRED,
+	LINK_ROUTES,
+	LINK_HOLDER,
+	LINK_DOMAIN
+};
 #define LINKS ((int)LINK_DOMAIN + (int)FSM_DOMAIN_COUNT)
 
 enum state { QUEUED, STATE, BEHIND, LIVE, ENDED };
@@ -21,6 +30,10 @@ struct http_watch {
 	bool lacks_topic;                    /* one could not be read */
 	bool is_urgent; /* It holds a change to its own member, which may be a prompt with a short deadline. */
 	enum state state;
+	enum http_watch_tier tier;
+	struct http_watch_list *waits_in; /* the list that LINK_READING belongs to, or NULL */
+	bool has_socket_limit;
+	bool allows_stale; /* until its initial state is complete */
 	bool is_sse, is_chunked;
 	bool is_routes;     /* always LIVE; also in the `reading` list while its table may have changed */
 	bool wants_patches; /* changes=true */
@@ -57,6 +70,12 @@ static inline struct http_watch_room *watch_room(const struct http_watch *w)
 
 void watch_link(struct http_watch_list *l, struct http_watch *w, size_t which);
 void watch_unlink(struct http_watch_list *l, struct http_watch *w, size_t which);
+/* Moves it to the end of one of the lists `queued`, `reading` and `blocked`. NULL takes it out of them. */
+void watch_wait_in(struct http_watch *w, struct http_watch_list *l);
+static inline struct http_watch_list *watch_reading_list(const struct http_watch *w)
+{
+	return &watch_room(w)->reading[w->tier];
+}
 /* Of streams with this member=; others may share it. */
 struct http_watch_list *watch_member_list(struct http_watch_room *r, struct str member);
 static inline struct http_watch_list *watch_progress_list(const struct http_watch *w)
@@ -69,6 +88,13 @@ void watch_join(struct http_watch *w);
 void watch_part(struct http_watch *w);
 /* All up to here was given to it: where its client may go on. */
 raft_index watch_given_index(const struct http_watch *w);
+
+/* ---- slots ---- */
+
+void watch_slot_take(struct http_watch *w); /* counts it for its connection's holder, and sets its tier */
+void watch_slot_free(struct http_watch *w);
+/* Bounds what the kernel buffers for a client that stops reading. Call it when the stream becomes live. */
+void watch_limit_socket(struct http_watch *w);
 
 /* ---- lines ---- */
 

@@ -30,6 +30,31 @@ void watch_unlink(struct http_watch_list *l, struct http_watch *w, size_t which)
 	w->links[which].in = false;
 }
 
+void watch_wait_in(struct http_watch *w, struct http_watch_list *l)
+{
+	if (w->waits_in)
+		watch_unlink(w->waits_in, w, LINK_READING);
+	w->waits_in = l;
+	if (l)
+		watch_link(l, w, LINK_READING);
+}
+
+/* A member's lines are sent before those of the others, of whom there may be thousands. */
+static void mark_dirty(struct http_watch *w)
+{
+	struct http_watch_list *l = &watch_room(w)->dirty;
+
+	if (w->tier != HTTP_WATCH_OF_MEMBER || !l->first || w->links[LINK_DIRTY].in) {
+		watch_link(l, w, LINK_DIRTY);
+		return;
+	}
+	w->links[LINK_DIRTY].prev = NULL;
+	w->links[LINK_DIRTY].next = l->first;
+	w->links[LINK_DIRTY].in = true;
+	l->first->links[LINK_DIRTY].prev = w;
+	l->first = w;
+}
+
 struct http_watch_list *watch_member_list(struct http_watch_room *r, struct str member)
 {
 	return &r->members[fsm_hash(member) % HTTP_WATCH_MEMBERS];
@@ -64,7 +89,7 @@ void watch_part(struct http_watch *w)
 	for (size_t d = 0; d < FSM_DOMAIN_COUNT; d++)
 		watch_unlink(&r->domains[d], w, LINK_DOMAIN + d);
 	watch_unlink(watch_member_list(r, watch_member(w)), w, LINK_MEMBER);
-	watch_unlink(w->state == QUEUED ? &r->queued : &r->reading, w, LINK_READING);
+	watch_wait_in(w, NULL);
 	watch_unlink(watch_progress_list(w), w, LINK_PROGRESS);
 	watch_unlink(&r->dirty, w, LINK_DIRTY);
 	watch_unlink(&r->deferred, w, LINK_DEFERRED);
@@ -125,7 +150,7 @@ void watch_put_line(struct http_watch *w, struct str text, raft_index index, boo
 	w->line_index = index;
 	watch_room(w)->lines++;
 	http_conn_wrote(c, c->out.len - before);
-	watch_link(&watch_room(w)->dirty, w, LINK_DIRTY);
+	mark_dirty(w);
 }
 
 struct str watch_text(const struct buf *b)

@@ -76,7 +76,8 @@ void watch_routes_mark(struct http_watch *w, raft_index index)
 {
 	if (index > w->routes_index)
 		w->routes_index = index;
-	watch_link(&watch_room(w)->reading, w, LINK_READING);
+	if (!w->waits_in)
+		watch_wait_in(w, watch_reading_list(w));
 }
 
 static void mark_streams(struct http_watched_topic *topic, raft_index index)
@@ -198,7 +199,7 @@ enum http_watch_end watch_routes_send(struct http_watch *w)
 		watch_room(w)->fresh = true; /* A change is announced a moment before it can be read. */
 		return end;
 	}
-	watch_unlink(&watch_room(w)->reading, w, LINK_READING);
+	watch_wait_in(w, NULL);
 	if (t->revision != w->routes_revision) {
 		struct buf *line = &watch_room(w)->line;
 

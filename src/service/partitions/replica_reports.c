@@ -17,6 +17,7 @@
 #include "service/members/members.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/report_evaluation.h"
+#include "service/rank.h"
 #include "service/write.h"
 
 #define REPORTS_MAX 1000
@@ -46,7 +47,7 @@ static bool check_report(const struct replica_report *r, size_t i, struct svc_an
 
 static bool refuse_overload(struct svc_task *t, struct svc_answer *a)
 {
-	if (!node_is_overloaded(t->svc->shared->node))
+	if (!node_is_overloaded(t->svc->shared->node) || svc_rank_may_overtake(t))
 		return false;
 	svc_fail_write(a, 503, "overloaded", "none", 0,
 	               "too many writes are queued on the leader; nothing was done, try again");

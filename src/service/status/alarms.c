@@ -442,6 +442,18 @@ static int report_recovery(const struct ear *to, struct svc *s, struct store_txn
 	return rc;
 }
 
+static void report_connections(const struct ear *to, const struct svc_shared *sh, const struct node_status *st)
+{
+	struct svc_shortage shortage;
+	char text[300];
+
+	if (!sh->find_shortage || !sh->find_shortage(sh->transport, &shortage))
+		return;
+	snprintf(text, sizeof(text), "%s is running out of HTTP connections: %zu of %zu are open, and %s holds %zu",
+	         st->id, shortage.open, shortage.limit, shortage.holder, shortage.held);
+	raise_alarm(to, SVC_ALARM_CONNECTIONS_LOW, text, 0);
+}
+
 int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn, void *arg)
 {
 	const struct node_status *st = svc_node_status(s, NULL);
@@ -466,6 +478,7 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 	svc_refusal_alarms(s, txn, members, fn, arg);
 	svc_login_alarms(s, txn, members, fn, arg);
 	svc_certificate_alarms(s, fn, arg);
+	report_connections(&to, s->shared, st);
 	tell_holders(&to, st);
 	tell_snapshot_fault(&to, st);
 	tell_differences(&to, s, members);

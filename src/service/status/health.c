@@ -3,6 +3,8 @@
 
 #include "service/status/status.h"
 
+#define CURRENT_LAG_MS 1000
+
 int svc_healthz(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
 	bool stopping = svc_node_status(s, NULL)->stopping;
@@ -52,6 +54,16 @@ bool svc_is_ready(struct svc *s, char *why, size_t cap)
 	else
 		snprintf(why, cap, "%s", text);
 	return text[0] == '\0';
+}
+
+/* Readiness is slow to change, so that a load balancer does not drop a server for one slow write. A reader that can
+ * try another server should not wait that long. */
+bool svc_is_current(struct svc *s)
+{
+	const int64_t lag_ms = node_staleness_ms(s->shared->node) - node_contact_age_ms(s->shared->node);
+	char why[300];
+
+	return lag_ms <= CURRENT_LAG_MS && svc_is_ready(s, why, sizeof(why));
 }
 
 int svc_readyz(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)

@@ -6,6 +6,7 @@
 #include "service/task.h"
 
 bool svc_is_ready(struct svc *s, char *why, size_t cap); /* `why` is empty when the node is ready */
+bool svc_is_current(struct svc *s);                      /* It is ready, and keeps up with what the leader commits. */
 
 typedef void svc_alarm_fn(void *arg, enum svc_reason code, const char *message, uint64_t since_ms); /* Unix */
 /* Calls `fn` for each thing that an operator should look at now. */

@@ -462,7 +462,7 @@ static void test_forward_gives_up_reads_sooner(void **state)
 	client_sends(&writes, create_request("t"));
 	wait_seen(&other, 1);
 	for (size_t i = 2; i <= 3; i++) {
-		client_sends(&asks, GET("/v1/confirm/topics/t"));
+		client_sends(&asks, GET("/v1/settings"));
 		wait_seen(&other, i);
 		if (i == 3)
 			follow("n3", second.addr);
@@ -473,6 +473,25 @@ static void test_forward_gives_up_reads_sooner(void **state)
 		assert_false(has_reply(&writes));
 	}
 	client_close(&asks), client_close(&writes);
+}
+
+/* The leader stops reading a link that has too many requests in flight, so a member's request takes another. */
+static void test_forward_gives_members_their_own_link(void **state)
+{
+	(void)state;
+	struct client writes, member;
+	struct reply r;
+
+	client_open(&writes), client_open(&member);
+	client_sends(&writes, create_request("t"));
+	wait_seen(&other, 1);
+	assert_int_equal(other.links, 1);
+	client_sends(&member, GET("/v1/confirm/topics/t"));
+	wait_seen(&other, 2);
+	assert_int_equal(other.links, 2);
+	wait_reply(&member, &r);
+	assert_reply(&r, 503, "not_confirmed");
+	client_close(&writes), client_close(&member);
 }
 
 /* Without a leader a write waits, and then nothing has happened. */
@@ -632,6 +651,7 @@ int main(void)
 		PATIENT(test_forward_never_sends_twice),
 		FORWARD(test_forward_gives_up_waiting),
 		PATIENT(test_forward_gives_up_reads_sooner),
+		PATIENT(test_forward_gives_members_their_own_link),
 		FORWARD(test_forward_waits_for_a_leader),
 		FORWARD(test_forward_to_nobody),
 		FORWARD(test_forward_follows_the_leader),

@@ -9,6 +9,7 @@ local failover = require "veena.failover"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
+local staleness = require "veena.staleness"
 local term = require "veena.term"
 local transport = require "veena.transport"
 
@@ -17,6 +18,7 @@ client.__index = client
 
 local RETRY_FOR_S = 10 -- how long 503 "none" and 429 are tried again
 local REQUEST_TIMEOUT_S = 60
+local SEARCH_AGAIN_S = 5 -- A command that found no current server stays with the best one for this long.
 local TRUST_FOR_S = 1 -- A node that responded this recently gets a write without a probe first.
 -- The silence before a node is probed. A server reports the outcome of a write within 10 s, so that is worth the wait.
 local PROBE_AFTER_S = { read = 1, stream = 3, write = 10 }
@@ -205,8 +207,8 @@ function client:exchange(method, path, body)
   return attempt(self, { method = method, body = body }, path, changes_nothing(method, path) and "read" or "write")
 end
 
--- A stream: `on_body` gets the bytes as they come, with the total length (0: unknown), and ends it by returning false.
--- It fails after `silence_s` without bytes, if that is given. Nothing is retried.
+-- A stream: `on_body` gets the bytes as they come, with the total length (0: unknown) and the response's headers, and
+-- ends it by returning false. It fails after `silence_s` without bytes, if that is given. Nothing is retried.
 function client:stream(path, on_body, silence_s)
   return attempt(self, { method = "GET", on_body = on_body }, path, "stream", silence_s)
 end
@@ -284,32 +286,32 @@ local function check_policy_api(c, method, path, body)
   end
 end
 
--- One request. Returns the answer, with its method; every refusal and failure is an error with an exit code.
-function client:send(method, path, body)
-  check_policy_api(self, method, path, body)
-  self:password()
-  self:check_timeout()
-  local is_read, deadline = changes_nothing(method, path), deadline_of(self)
+-- One request, repeated at other addresses until a server takes it.
+local function send(c, method, path, body)
+  check_policy_api(c, method, path, body)
+  c:password()
+  c:check_timeout()
+  local is_read, deadline = changes_nothing(method, path), deadline_of(c)
   local retry_until = deadline < math.huge and deadline - 0.2 or term.monotonic() + RETRY_FOR_S
   local problems = {} -- of the nodes that failed in a row
   while true do
-    local url = self.urls[self.at]
-    local answer, kind, message = self:exchange(method, path, body)
+    local url = c.urls[c.at]
+    local answer, kind, message = c:exchange(method, path, body)
     local wait_s = answer and wait_of(answer, is_read)
-    local is_last = #problems + 1 >= failover.count(self) or term.monotonic() >= deadline
+    local is_last = #problems + 1 >= failover.count(c) or term.monotonic() >= deadline
     if answer and is_foreign(answer) and is_read and not is_last then
       answer, message = nil, ("HTTP %d is not a response of veena"):format(answer.status)
     elseif answer and not (wait_s and term.monotonic() + wait_s < retry_until) then
-      if self.global.clock and not is_read and answer.status < 300 then
-        self.global.clock.has_written = true
+      if c.global.clock and not is_read and answer.status < 300 then
+        c.global.clock.has_written = true
       end
-      if self.last.has_failed then
-        self:move_on()
+      if c.last.has_failed then
+        c:move_on()
       end
       answer.method, answer.url = method, url
       return answer
     end
-    self:move_on()
+    c:move_on()
     if answer then
       problems = {}
       term.sleep(wait_s)
@@ -319,10 +321,78 @@ function client:send(method, path, body)
     else
       problems[#problems + 1] = ("%s%s: %s"):format(url, proxy_note(url), message)
       if is_last then
-        fail_unreachable(self, problems)
+        fail_unreachable(c, problems)
       end
     end
   end
+end
+
+-- These describe the server itself, and say whether it is current.
+local OWN_STATE = { ["/v1/status"] = true, ["/v1/health"] = true }
+
+---A refusal counts too: a stale server does not know a new topic or a new token.
+---@param path string
+---@param answer table
+---@return boolean
+local function is_stale_read(path, answer)
+  return staleness.is_stale(answer.headers) and not OWN_STATE[path:match("^[^?]*")]
+end
+
+---Tries every other address once.
+---@param c table
+---@param method string
+---@param path string
+---@param stale table the response that began the search
+---@return table? current the response of a current server
+---@return staleness.Read? best otherwise the newest of the stale responses that are not server errors
+local function search_current(c, method, path, stale)
+  local best
+  if stale.status < 500 then
+    best = staleness.newer(nil, c, stale.headers, stale)
+  end
+  for _ = 2, failover.count(c) do
+    if term.monotonic() >= deadline_of(c) then
+      break
+    end
+    if c.last then -- Otherwise the client has already moved on.
+      c.last.has_failed = true
+      c:move_on()
+    end
+    local answer = c:exchange(method, path)
+    if answer and not is_foreign(answer) and answer.status < 500 and answer.status ~= 429 then
+      answer.method, answer.url = method, c.urls[c.at]
+      if not staleness.is_stale(answer.headers) then
+        return answer, nil
+      end
+      best = staleness.newer(best, c, answer.headers, answer)
+    end
+  end
+  return nil, best
+end
+
+-- One request. Returns the answer, with its method; every refusal and failure is an error with an exit code.
+-- A read prefers a server that is current, and warns if there is none.
+function client:send(method, path, body)
+  local answer = send(self, method, path, body)
+  if not is_stale_read(path, answer) then
+    return answer
+  end
+  local command = self.global.clock or {}
+  if answer.status < 500 and command.has_warned_of_stale and term.monotonic() < (command.search_again_at or 0) then
+    return answer
+  end
+  local at = self.at
+  local current, best = search_current(self, method, path, answer)
+  if current then
+    return current
+  end
+  self.at, self.last = best and best.at or at, nil
+  if not best then
+    return answer
+  end
+  command.search_again_at = term.monotonic() + SEARCH_AGAIN_S
+  staleness.warn(self, best)
+  return best.response
 end
 
 -- What to do about a refusal, where the command has a word for it.

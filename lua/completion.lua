@@ -128,7 +128,8 @@ function completion.candidates(line, connect, with_files)
   local fixed, source, flags = expected_after((options.words(head .. (option or ""))), typed)
   local function get(path)
     local _, c = connect(flags or {})
-    local quick = client.new(setmetatable({ timeout = TIMEOUT_MS, clock = {} }, { __index = c.global }))
+    local clock = { has_warned_of_stale = true } -- A warning would break into the line that is being typed.
+    local quick = client.new(setmetatable({ timeout = TIMEOUT_MS, clock = clock }, { __index = c.global }))
     quick.at = c.at
     -- Without the password, each Tab would prompt for it or count as a failed login.
     return (c.global.password or c.global.token or not c.global.user) and quick:call("GET", path)

@@ -52,6 +52,7 @@ function transport.run(request, limits)
   end
 
   local heard = term.monotonic()
+  local headers
   while true do
     local deadline = heard + (limits.silence_s or math.huge)
     local probe_at = limits.probe and term.monotonic() + limits.probe_after_s or deadline
@@ -60,7 +61,8 @@ function transport.run(request, limits)
       result, detail, kind = await(deadline, limits.probe)
     end
     if type(result) == "string" then
-      if request.on_body(result, detail) == false then
+      headers = headers or http.headers(transfer)
+      if request.on_body(result, detail, headers) == false then
         return nil, "broken", "the stream was closed by its reader"
       end
       heard = term.monotonic()

@@ -4,6 +4,7 @@ local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local json = require "veena.json"
 local output = require "veena.output"
+local staleness = require "veena.staleness"
 local term = require "veena.term"
 
 local RETRY_S = 10 -- how long a lost stream is looked for at other nodes
@@ -69,6 +70,7 @@ end
 -- between them repeats none when it resumes. The initial state is too large to hold back.
 local function read_stream(c, query, state, on_event)
   local rest, batch = "", {}
+  local is_first = true
   local function on_line(line)
     local event = json.decode(line)
     if type(event) ~= "table" or event.op == "error" then
@@ -85,8 +87,17 @@ local function read_stream(c, query, state, on_event)
     end
   end
   local path = client.path("/v1/watch", { domains = query.domains, prefix = query.prefix, member = query.member,
-    since = state.index or query.since, initial = not state.index and query.initial or nil })
-  return c:stream(path, function(bytes)
+    since = state.index or query.since, initial = not state.index and query.initial or nil,
+    allow_stale = state.allow_stale })
+  return c:stream(path, function(bytes, _, headers)
+    if is_first and query.initial and not state.index and staleness.is_stale(headers) then
+      if not state.accepts_stale then
+        state.stale_headers = headers
+        return false
+      end
+      staleness.warn(c, staleness.newer(nil, c, headers))
+    end
+    is_first = false
     local text, from = rest .. bytes, 1
     local line_end = text:find("\n", from, true)
     while line_end do
@@ -99,35 +110,109 @@ local function read_stream(c, query, state, on_event)
   end, SILENCE_S)
 end
 
--- Calls on_event until it returns false. When a node fails, the watch resumes on the next one.
+---@class watch.State
+---@field failed_nodes integer since the last line
+---@field lost_at? number
+---@field refused? table the last response that was not a stream
+---@field index? integer up to which every event was delivered
+---@field ended? boolean
+---@field failure? table the stream's error line
+---@field stale_headers? table<string, string> of the last attempt, if its server was not current
+---@field best? staleness.Read the newest of the servers that were not current
+---@field accepts_stale? boolean the attempt is at that server, because none is current
+---@field allow_stale? "true" and that server has refused an ordinary watch
+
+---A server that refuses a watch as `stale` can still send its state, but not the changes that follow.
+---@param query table
+---@param response table
+---@return boolean
+local function may_yield_snapshot(query, response)
+  return query.is_snapshot == true and response.status == 503 and (json.decode(response.body) or {}).code == "stale"
+end
+
+---If every server has been tried and none is current, goes back to the one that has applied the most. A server that
+---has only just started is about to hear from a leader, and may have no data yet, so it is given the time for retries.
+---@param c table
+---@param state watch.State
+---@return boolean has_settled
+local function settle_for_stale(c, state)
+  local best = state.best
+  if not best or state.index or state.accepts_stale or state.failed_nodes < c:count_addresses() then
+    return false
+  elseif best.contact_ms < 0 and term.monotonic() - state.lost_at <= RETRY_S then
+    return false
+  end
+  c:leave_node()
+  c.at = best.at
+  state.accepts_stale = true
+  state.allow_stale = best.response and "true"
+  return true
+end
+
+---@param c table
+---@param query table
+---@param state watch.State
+---@param response table?
+local function note_stale_server(c, query, state, response)
+  if state.stale_headers then
+    state.best = staleness.newer(state.best, c, state.stale_headers)
+  elseif response and may_yield_snapshot(query, response) then
+    state.best = staleness.newer(state.best, c, response.headers, response)
+  end
+  state.stale_headers = nil
+end
+
+---@param c table
+---@param state watch.State
+---@param message string?
+local function fail_if_lost(c, state, message)
+  if term.monotonic() - state.lost_at <= RETRY_S or state.failed_nodes < c:count_addresses() then
+    return
+  elseif state.refused then
+    c:refuse(state.refused) -- A refusal explains more than the other nodes' silence.
+  end
+  client.fail(EXIT.UNREACHABLE, ("no node can serve this watch: %s"):format(message or "every stream ended"))
+end
+
+-- Calls on_event until it returns false. When a node fails, the watch resumes on the next one. The initial state comes
+-- from a current server if there is one. With `is_snapshot` in the query, the caller needs only that state, so even a
+-- server that has long been without a leader will do.
 ---@param c table the client
 ---@param query table
 ---@param on_event fun(event: table, line: string): boolean?
 ---@param on_restart? fun() discards an incomplete initial state, which the next node sends again from its start
 function watch.follow(c, query, on_event, on_restart)
+  ---@type watch.State
   local state = { failed_nodes = 0 }
   while true do
     local response, _, message = read_stream(c, query, state, on_event)
     local failure = state.failure or {}
     if state.ended then
       return
+    elseif response and response.status == 400 and state.allow_stale then
+      c:refuse(state.refused, true) -- The server is older than 0.8.0, so its refusal stands.
+    elseif response and may_yield_snapshot(query, response) then
+      state.refused = response
     elseif response and response.status ~= 200 then
-      c:refuse(response, response.status == 503 or not response.headers["x-veena-node"])
+      local may_be_unknown = response.status == 401 and staleness.is_stale(response.headers)
+      c:refuse(response, response.status == 503 or not response.headers["x-veena-node"]
+        or may_be_unknown and state.failed_nodes + 1 < c:count_addresses())
       state.refused = response
     elseif failure.code == "compacted" or failure.code == "forbidden" then
       client.fail(EXIT.FAILED, ("%s (%s)"):format(failure.error, failure.code))
     end
     state.lost_at, state.failed_nodes = state.lost_at or term.monotonic(), state.failed_nodes + 1
-    if term.monotonic() - state.lost_at > RETRY_S and state.failed_nodes >= c:count_addresses() then
-      if state.refused then
-        c:refuse(state.refused) -- A refusal explains more than the other nodes' silence.
+    note_stale_server(c, query, state, response)
+    if not settle_for_stale(c, state) then
+      if state.accepts_stale then
+        state.accepts_stale, state.allow_stale, state.best = nil, nil, nil
       end
-      client.fail(EXIT.UNREACHABLE, ("no node can serve this watch: %s"):format(message or "every stream ended"))
+      fail_if_lost(c, state, message)
+      c:next_node()
     end
     if on_restart and not state.index then
       on_restart()
     end
-    c:next_node()
     c:check_timeout()
   end
 end

@@ -89,7 +89,8 @@ end
 ---@return table<string, integer> policy_versions
 function cluster.read(c, all)
   local entries, ids, versions, is_child = {}, {}, {}, {}
-  watch.follow(c, { initial = "true", domains = "topics,schemas,settings" }, function(event, line)
+  local query = { initial = "true", domains = "topics,schemas,settings", is_snapshot = true }
+  watch.follow(c, query, function(event, line)
     if event.op == "synced" then
       return false
     end

@@ -427,6 +427,15 @@ static int http_read(lua_State *L)
 	return 1;
 }
 
+/* headers(transfer) -> those of the response, by lower-case name, as far as they have arrived. */
+static int http_headers(lua_State *L)
+{
+	const struct transfer *t = luaL_checkudata(L, 1, TRANSFER_TYPE);
+	luaL_argcheck(L, t->x.handle, 1, "the transfer is closed");
+	push_headers(L, &t->x.headers);
+	return 1;
+}
+
 /* http.remote_ip(transfer) -> the IP address that it is or was connected to, or nil. */
 static int http_remote_ip(lua_State *L)
 {
@@ -505,6 +514,7 @@ int cli_open_http(lua_State *L)
 		{ "start", http_start },
 		{ "read", http_read },
 		{ "wait", http_wait },
+		{ "headers", http_headers },
 		{ "remote_ip", http_remote_ip },
 		{ "remote_port", http_remote_port },
 		{ "pool", cli_pool_new },

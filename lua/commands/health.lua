@@ -80,9 +80,11 @@ end
 ---@return table health
 ---@return table node the client that returned it
 ---@return string[] clusters a description of each cluster found
+---@return veena.HealthReason[] conflicts the `other_cluster` reasons of all nodes, which say what to do about them
 local function survey(nodes)
   local best, best_node, last_failure
   local seen, clusters = { [""] = true }, {}
+  local conflicts = {}
   for _, node in ipairs(nodes) do
     local health, failure = poll(node)
     if failure and is_permanent(failure) then
@@ -98,9 +100,14 @@ local function survey(nodes)
     if health and not seen[health.cluster_id] then
       seen[health.cluster_id] = true
       clusters[#clusters + 1] = ("%s is in cluster %s"):format(node.urls[1], health.cluster_id)
+      for _, reason in ipairs(health.reasons) do
+        if reason.code == "other_cluster" then
+          table.insert(conflicts, reason)
+        end
+      end
     end
   end
-  return best or error(last_failure, 0), best_node, clusters
+  return best or error(last_failure, 0), best_node, clusters, conflicts
 end
 
 ---@return veena.HealthReason
@@ -121,8 +128,11 @@ end
 ---@param without? string
 ---@return table health
 local function check(nodes, without)
-  local health, node, clusters = survey(nodes)
+  local health, node, clusters, conflicts = survey(nodes)
   local veto = #clusters > 1 and critical("other_cluster", table.concat(clusters, ", but ")) or nil
+  if veto and conflicts[1] then
+    veto.message = ("%s; %s"):format(veto.message, conflicts[1].message)
+  end
   -- A strong read proves that there is a quorum now, and sees a broker that stopped a moment ago.
   local confirmed, failure
   if not health.stale and not veto then

@@ -10,6 +10,7 @@ local term = require "veena.term"
 
 local POLL_S, REHOLD_WAIT_S = 0.25, 30
 local RELEASE_WAIT_S = 10 -- The default of `failover_after_s`, after which a silent broker counts as down.
+local READINESS_TIMEOUT_MS = 1000
 
 -- A report does not show for certain whether a diverged log is a late broker's or a former leader's, so every step that
 -- offers to serve one ends with this.
@@ -226,7 +227,28 @@ local function fetch_follower_refusals(c)
   return found
 end
 
+-- A client skips a blocked server, so the report comes from the cluster that still runs. The operator who has just
+-- restored that server needs to hear of it all the same.
+---@param c table
+---@return { url: string, message: string }[]
+local function find_blocked_servers(c)
+  local blocked = {}
+  for _, url in ipairs(c.urls) do
+    local options = setmetatable({ url = url, timeout = READINESS_TIMEOUT_MS, clock = false }, { __index = c.global })
+    local server = client.new(options)
+    local response = server:exchange("GET", "/readyz")
+    local body = response and json.decode(response.body)
+    if type(body) == "table" and body.blocked then
+      table.insert(blocked, { url = url, message = (body.error:gsub("^metastore: node is not ready: ", "")) })
+    end
+  end
+  return blocked
+end
+
 local function show_status(report)
+  for _, server in ipairs(report.blocked_servers or {}) do
+    print(output.clean(("%s: %s"):format(server.url, server.message)))
+  end
   if not report.active then
     print("no recovery hold is active")
     return show_refusals(report)
@@ -413,10 +435,20 @@ return function(verb, kit)
     about = "Compare the metadata with what brokers store",
     example = "veena recovery status",
     run = function(c, call)
+      c:password() -- Prompt once for all servers.
+      local blocked = find_blocked_servers(c)
+      if #blocked == #c.urls then
+        client.fail(EXIT.FAILED, output.clean(blocked[1].message))
+      end
       local report, response = c:call("GET", client.path("/v1/recovery", { topic = call.args[1] }))
       local by_followers = fetch_follower_refusals(c)
       if #by_followers > 0 then
         report.refused_by_followers = by_followers
+      end
+      if #blocked > 0 then
+        report.blocked_servers = blocked
+      end
+      if #by_followers + #blocked > 0 then
         response.body = json.encode(report) .. "\n"
       end
       output.answer(call, report, response, show_status)

@@ -212,7 +212,15 @@ function Servers:rebuild(how)
     assert(os.rename(first.dir .. ".old", first.dir))
     veena(self, "recover", "--data", first.dir, "--id", first.id)
   end
+  -- No server runs, so the check for another cluster would only prolong the outage. An older veenad ignores this
+  -- variable, whereas it would reject the flag.
+  local env = self.env
+  self.env = { VEENA_ALLOW_SECOND_CLUSTER = "on" }
+  for name, value in pairs(env or {}) do
+    self.env[name] = value
+  end
   self:start(first, "--bootstrap")
+  self.env = env
   self:wait_ready(first)
   for i = 2, #self do
     self:start(self[i], "--join", self.world.host .. ":" .. first.cluster_port)

@@ -48,7 +48,7 @@ struct config {
 	const char *config_file; /* NULL = none */
 
 	/* as set */
-	bool dev, bootstrap, learner, own_partitions, auth, allow_insecure;
+	bool dev, bootstrap, allow_second_cluster, learner, own_partitions, auth, allow_insecure;
 	bool remote_hop_encrypted;
 	struct config_list remote_hosts, remote_ports;
 	struct config_list trusted_proxies, allowed_hosts;

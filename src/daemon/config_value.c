@@ -41,6 +41,8 @@ static const struct setting settings[] = {
 	  .help = "Join a running cluster at these cluster addresses" },
 	{ "learner", KIND_SWITCH, AT(learner), .help = "Join as a permanent non-voting member" },
 	{ "bootstrap", KIND_SWITCH, AT(bootstrap), .help = "Form a new one-node cluster that others can join" },
+	{ "allow-second-cluster", KIND_SWITCH, AT(allow_second_cluster),
+	  .help = "Serve a restored, recovered or imported state although another cluster has or had a leader" },
 	{ "min-voters", KIND_NUMBER, AT(min_voters), 1, RAFT_SERVERS_MAX, .value = "N",
 	  .help = "Refuse to remove a server if fewer voters would remain" },
 

@@ -40,6 +40,7 @@
 #define STOPPED_GRACE_MS 5000 /* a node that stopped applying says why in /v1/status for so long before it ends */
 /* Peers redial within a second. A node without a secret or TLS is a trial on loopback, and does not wait. */
 #define FOUNDER_WAIT_MS 1500
+#define RIVAL_WAIT_MS 3000 /* Peers redial within a second, and a cluster elects a new leader within another. */
 #define THREAD_FDS 10      /* An HTTP thread has a loop, a wake-up and forwarding links. */
 #define RESERVED_THREADS 4 /* HTTP_RESERVED_FDS covers this many. */
 
@@ -145,6 +146,8 @@ static int open_node(struct daemon *d, struct err *e)
 		.map_gib = (uint32_t)c->map_gib,
 		.sync_fsm = c->sync == 1,
 		.founder_wait_ms = c->secret.len || c->cluster_tls ? FOUNDER_WAIT_MS : 0,
+		.rival_wait_ms = RIVAL_WAIT_MS,
+		.allow_second_cluster = c->allow_second_cluster,
 		.room_reserve = NODE_ROOM_RESERVE,
 		.scrub = true,
 		.pool = d->pool,

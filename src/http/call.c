@@ -359,7 +359,8 @@ static void on_authenticated(void *arg, const struct svc_principal *p, struct sv
 	struct http_call *c = arg;
 
 	if (!p) {
-		if (c->match.route)
+		/* A backup lacks the newer logins, and their clients must go on to another server. */
+		if (!svc_refuse_second_cluster(c->thread->svc, a) && c->match.route)
 			svc_refusal_note_early(c->thread->svc, c->match.route->op,
 			                       c->match.arg_count > 0 ? c->match.args[0] : STR_LIT(""),
 			                       names_cluster(c), &c->rq, a);
@@ -389,6 +390,18 @@ static void forget_last(struct svc_request *rq)
 	rq->limit = SVC_LIMIT_DEFAULT;
 }
 
+/* Some routes describe the server itself, so they work even if its state must not be served. */
+static bool refuse_second_cluster(struct http_call *c)
+{
+	struct svc_answer a = { 0 };
+
+	if (!c->match.route || c->match.route->flags & (OP_UNJOINED | OP_NO_STORE | OP_PAGE) ||
+	    !svc_refuse_second_cluster(c->thread->svc, &a))
+		return false;
+	finish_here(c, &a);
+	return true;
+}
+
 void http_call_start(struct http_call *c)
 {
 	struct str path, query;
@@ -403,6 +416,8 @@ void http_call_start(struct http_call *c)
 	c->rq.learns_servers = str_is(c->fields[HTTP_FIELD_LEARNS], "true");
 	cut_target(c, &path, &query);
 	http_route_find(c->verb, path, &c->match);
+	if (refuse_second_cluster(c))
+		return;
 	/* Before anything is said about the path: strangers learn nothing. */
 	struct str login = c->fields[HTTP_FIELD_AUTHORIZATION];
 

@@ -285,7 +285,25 @@ void net_acceptor_free(struct net_acceptor *a)
 	mem_free(a);
 }
 
+/* Their handshakes began while this node named no cluster. A dialler that has yet to send its hello gets the new one.
+ */
+static void drop_other_clusters(struct incoming *list, const struct net_hello *self)
+{
+	for (struct incoming *in = list, *next; in; in = next) {
+		const uint64_t theirs = in->exchange.peer.cluster_id;
+		next = in->next;
+		if (theirs != 0 && theirs != self->cluster_id)
+			drop(in);
+		else if (in->exchange.expected == NET_FRAME_HELLO)
+			in->exchange.self = *self;
+	}
+}
+
 void net_acceptor_set_self(struct net_acceptor *a, const struct net_hello *self)
 {
+	if (a->id.self.cluster_id == 0 && self->cluster_id != 0) {
+		drop_other_clusters(a->unfinished, self);
+		drop_other_clusters(a->peers, self);
+	}
 	a->id.self = *self;
 }

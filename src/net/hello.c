@@ -24,6 +24,7 @@
 #define FLAG_LEARNER 4
 #define FLAG_AUTH 8
 #define FLAG_CHECKSUMS 16
+#define FLAG_LEADER 32
 #define FLAG_GUEST 128
 #define FIXED_SIZE (24 + NET_HELLO_NONCE + 4)
 #define LABEL "veena hello 1"
@@ -104,7 +105,8 @@ static size_t write_hello(const struct net_exchange *x, uint8_t *p)
 	put_le16(p + 4, NET_PROTOCOL);
 	p[6] = (uint8_t)x->purpose;
 	p[7] = (uint8_t)(FLAG_CHECKSUMS | (h->empty ? FLAG_EMPTY : 0) | (x->secrets.current.len ? FLAG_SECRET : 0) |
-	                 (h->learner ? FLAG_LEARNER : 0) | (h->auth ? FLAG_AUTH : 0) | (h->guest ? FLAG_GUEST : 0));
+	                 (h->learner ? FLAG_LEARNER : 0) | (h->auth ? FLAG_AUTH : 0) | (h->guest ? FLAG_GUEST : 0) |
+	                 (h->has_leader ? FLAG_LEADER : 0));
 	put_le64(p + 8, defers_cluster_check(x) ? 0 : h->cluster_id);
 	put_le64(p + 16, h->incarnation);
 	rand_secure(p + 24, NET_HELLO_NONCE);
@@ -146,6 +148,7 @@ static bool read_hello(const uint8_t *p, size_t len, struct net_hello *out, stru
 		.learner = (p[7] & FLAG_LEARNER) != 0,
 		.auth = (p[7] & FLAG_AUTH) != 0,
 		.guest = (p[7] & FLAG_GUEST) != 0,
+		.has_leader = (p[7] & FLAG_LEADER) != 0,
 		.entry_types = get_le32(p + 24 + NET_HELLO_NONCE),
 	};
 	const size_t name_len = p[FIXED_SIZE];

@@ -46,6 +46,7 @@ struct net_hello {
 	bool learner;                /* --learner: never to be promoted */
 	bool auth;                   /* its clients must say who they are */
 	bool guest;                  /* the dialler does not count the acceptor among the servers of its cluster */
+	bool has_leader;             /* it knows a leader of its cluster; always false before release 0.8.0 */
 	bool founder;                /* not sent: this node is or began alone, and wants net_hooks.on_other_cluster */
 	uint32_t entry_types;        /* newest entry type it applies */
 };
@@ -97,7 +98,8 @@ struct net_options {
 struct net_peers *net_peers_new(const struct net_options *o);
 void net_peers_free(struct net_peers *n); /* accepts NULL */
 
-void net_peers_set_self(struct net_peers *n, const struct net_hello *self); /* for hellos from here on */
+/* For hellos from here on. It closes the links of other clusters that were accepted while this node named none. */
+void net_peers_set_self(struct net_peers *n, const struct net_hello *self);
 /* Dials `name` at `addr` and keeps redialling (random 50-150 ms at first, then up to 1 s; the name is looked up anew
  * each time); a changed address replaces the link. */
 void net_peers_set(struct net_peers *n, const char *name, const char *addr);

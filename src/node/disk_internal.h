@@ -88,6 +88,7 @@ struct node_log_batch {
 	bool admitted;
 	bool fence;  /* call node_dir_fence */
 	bool rejoin; /* call node_rejoin_write_marker */
+	bool rival;  /* call node_rival_write_marker */
 	bool hard_state;
 	raft_term term;
 	node_id vote;

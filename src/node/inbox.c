@@ -209,7 +209,10 @@ void node_inbox_drain(struct node *n)
 	/* Sending may break a link, and then net calls a hook: by index, since the array may move. */
 	for (size_t i = 0; i < n->inbox.count; i++) {
 		const struct node_event ev = n->inbox.events[i];
-		on_event(n, &ev);
+		if (n->rival.state == NODE_RIVAL_NONE)
+			on_event(n, &ev);
+		else
+			node_rival_on_event(n, &ev);
 		slab_unref(ev.slab);
 	}
 	n->inbox.count = 0;

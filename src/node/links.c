@@ -43,6 +43,12 @@ static void link_dial(struct node *n, struct node_link *l, const char *addr)
 	net_peers_set(n->net, l->name, l->addr);
 }
 
+void node_links_redial(struct node *n, const struct node_link *l)
+{
+	net_peers_drop(n->net, l->name);
+	net_peers_set(n->net, l->name, l->addr);
+}
+
 void node_links_start(struct node *n)
 {
 	for (size_t i = 0; i < n->o.peer_count; i++) {

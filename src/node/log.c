@@ -85,6 +85,8 @@ void node_log_drain(struct node *n)
 		n->log_feed.in_flight--;
 		if (b->ticket != 0)
 			raft_persisted(n->raft, b->ticket, b->status);
+		else if (b->status == 0 && b->rival)
+			node_rival_on_marker_written(n);
 		else if (b->status == 0)
 			node_bootstrap_written(n);
 		free_batch(b);
@@ -155,6 +157,8 @@ static int write_all(struct node *n, const struct node_log_batch *first, struct 
 			rc = node_dir_fence(&n->dir, e);
 		else if (b->rejoin)
 			rc = node_rejoin_write_marker(n, e);
+		else if (b->rival)
+			rc = node_rival_write_marker(n, e);
 	}
 	if (rc == 0)
 		rc = write_hard_state(n, first, e);

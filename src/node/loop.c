@@ -80,12 +80,33 @@ void node_announce(struct node *n)
 	net_peers_set_self(n->net, &h);
 }
 
+static void announce_leader(struct node *n)
+{
+	const bool has_leader = n->view.leader != 0 && n->stopped[0] == '\0';
+	if (has_leader == n->has_leader)
+		return;
+	n->has_leader = has_leader;
+	node_announce(n);
+}
+
 /* ---- stopped: this node no longer votes, leads or acknowledges; it only says so ---- */
 
 void node_mark_stopped(struct node *n, const char *why)
 {
 	if (n->stopped[0] == '\0')
 		snprintf(n->stopped, sizeof(n->stopped), "%s", why);
+}
+
+static void refuse_requests(struct node *n)
+{
+	node_pending_fail(n);
+	(void)node_propose_drain(n); /* judged: all refused */
+	node_read_refuse(n, ERR_STOPPED);
+	(void)node_transfer_turn(n);
+	node_snapshot_refuse(n, ERR_STOPPED);
+	node_membership_refuse(n, ERR_STOPPED);
+	node_register_drain(n);
+	(void)node_stop_turn(n); /* drained at once */
 }
 
 static uint64_t stopped_turn(struct node *n)
@@ -97,16 +118,22 @@ static uint64_t stopped_turn(struct node *n)
 	node_inbox_discard(n);
 	node_look(n);
 	take_office(n);
-	node_pending_fail(n);
-	(void)node_propose_drain(n); /* judged: all refused */
-	node_read_refuse(n, ERR_STOPPED);
-	(void)node_transfer_turn(n);
-	node_snapshot_refuse(n, ERR_STOPPED);
-	node_membership_refuse(n, ERR_STOPPED);
-	node_register_drain(n);
-	(void)node_stop_turn(n); /* drained at once */
+	announce_leader(n);
+	refuse_requests(n);
 	node_status_publish(n);
 	return UINT64_MAX;
+}
+
+/* Raft gets no input here, so this server cannot become the leader, and nothing can be written. */
+static uint64_t rival_turn(struct node *n)
+{
+	node_log_drain(n);
+	node_inbox_drain(n);
+	uint64_t next = node_rival_turn(n); /* first: it keeps the links that would expire now */
+	next = node_sooner(next, node_links_turn(n));
+	refuse_requests(n);
+	node_status_publish(n);
+	return n->inbox.count > 0 || n->stopped[0] != '\0' ? n->now : next;
 }
 
 /* ---- the turn ---- */
@@ -137,6 +164,8 @@ uint64_t node_turn(struct node *n, uint64_t now_ms)
 	n->now = now_ms;
 	if (n->stopped[0] != '\0')
 		return stopped_turn(n);
+	if (n->rival.state != NODE_RIVAL_NONE)
+		return rival_turn(n);
 	take_inputs(n);
 	uint64_t next = node_sooner(node_links_turn(n), node_bootstrap_turn(n));
 	node_register_drain(n);
@@ -153,6 +182,7 @@ uint64_t node_turn(struct node *n, uint64_t now_ms)
 	node_carry_out(n);
 	node_look(n);
 	take_office(n);
+	announce_leader(n);
 	next = node_sooner(next, node_apply_timers(n));
 	next = node_sooner(next, node_snapshot_turn(n));
 	next = node_sooner(next, node_install_turn(n));

@@ -58,6 +58,8 @@ struct node_options {
 	uint32_t snapshots_kept;      /* default 2 */
 	uint32_t create_gate_s;       /* node_may_create, at the latest; default 60 */
 	uint32_t founder_wait_ms;     /* a lone founder listens this long for former peers before it serves */
+	uint32_t rival_wait_ms;       /* A restored server looks this long for a running cluster; 0 = it does not. */
+	bool allow_second_cluster;    /* --allow-second-cluster: it neither looks nor stays blocked. */
 	uint32_t map_gib;             /* LMDB map, 0 = 1024 */
 	bool sync_fsm;                /* --sync fsm */
 	uint64_t room_reserve;        /* bytes of the disk that only deletes may use; 0 = the disk is not looked at */
@@ -299,6 +301,11 @@ struct node_alarm {
 	int64_t value;
 };
 
+/* A restored, recovered or imported server serves only if it finds no other cluster with a leader. */
+enum node_rival_state { NODE_RIVAL_NONE, NODE_RIVAL_CHECKING, NODE_RIVAL_BLOCKED };
+
+#define NODE_REASON_SIZE 480 /* bytes of a text that says why a server does not serve */
+
 struct node_status {
 	char id[RAFT_NAME_MAX + 1];
 	node_id incarnation;
@@ -318,6 +325,8 @@ struct node_status {
 	char waiting[256];        /* Unless it is configured: what it waits for. Any caller may see this. */
 	char stopped[256];        /* why it stopped applying or lost its disk; "" = it did not */
 	bool wrong_identity;      /* it stopped because its data directory must not serve; a restart does not help */
+	enum node_rival_state rival;
+	char rival_reason[NODE_REASON_SIZE]; /* "" with NODE_RIVAL_NONE. Any caller may see this. */
 	struct node_alarm alarms[NODE_ALARM_COUNT];
 	uint32_t cluster_min_type; /* newest entry type all servers and members report */
 	/* The servers and members that report fewer types than everybody before them by id: whoever holds a type back

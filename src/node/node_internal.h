@@ -13,6 +13,7 @@
 #include "fsm/fsm.h"
 #include "model/entry.h"
 #include "model/rules.h"
+#include "node/boot/rival.h"
 #include "node/clock.h"
 #include "node/cluster_internal.h"
 #include "node/disk_internal.h"
@@ -181,6 +182,7 @@ struct node {
 	uint64_t raft_deadline;
 	raft_term office; /* term in which this node leads, as the listeners were told; 0 = does not */
 	uint64_t office_since;
+	bool has_leader;         /* as the hello says */
 	raft_index applied_told; /* to raft */
 	struct node_apply_overdue apply_overdue;
 	struct node_clock clock;
@@ -195,6 +197,7 @@ struct node {
 	size_t link_count;
 	struct node_inbox inbox;
 	struct node_bootstrap boot;
+	struct node_rival rival;
 	struct node_registration registration;
 	struct node_membership membership;
 	struct node_join join;

@@ -73,6 +73,7 @@ void node_links_on_up(struct node *n, const struct node_event *ev);
 void node_links_on_down(struct node *n, const struct node_event *ev);
 /* Dials `addr` under a name that need not be a server's, until then at least. NULL: too many links. */
 struct node_link *node_links_hold(struct node *n, const char *name, const char *addr, uint64_t until_ms);
+void node_links_redial(struct node *n, const struct node_link *l);      /* Replaces the connection with a new one. */
 bool node_links_reach(const struct node *n, const struct node_link *l); /* Is it up, with the right server? */
 struct node_link *node_links_find(struct node *n, const char *name);    /* NULL: none */
 const struct net_hello *node_links_heard(const struct node *n, const struct raft_server *s); /* NULL: not yet */

@@ -45,6 +45,7 @@ static void fill(struct node *n, struct node_status *s)
 		node_describe_wait(n, s->waiting, sizeof(s->waiting));
 	s->stopping = atomic_load_explicit(&n->stop.asked, memory_order_relaxed);
 	memcpy(s->stopped, n->stopped, sizeof(s->stopped));
+	s->rival = n->rival.state;
 	s->cluster_min_type = n->cluster_min_type;
 	memcpy(s->blockers, n->blockers, sizeof(s->blockers));
 	s->blocker_count = n->blocker_count;
@@ -102,15 +103,15 @@ void node_status_publish(struct node *n)
 }
 
 /* What the options say never changes; the rest comes from whoever may read it. */
-static void put_hello(const struct node *n, uint64_t cluster_id, node_id incarnation, bool configured, uint32_t servers,
-                      struct net_hello *out)
+static void put_hello(const struct node *n, uint64_t cluster_id, node_id incarnation, uint32_t servers,
+                      enum node_rival_state rival, struct net_hello *out)
 {
 	memset(out, 0, sizeof(*out));
-	out->cluster_id = cluster_id;
+	out->cluster_id = rival == NODE_RIVAL_CHECKING ? 0 : cluster_id; /* See boot/rival.c. */
 	out->incarnation = incarnation;
 	snprintf(out->name, sizeof(out->name), "%s", n->o.id);
 	snprintf(out->addr, sizeof(out->addr), "%s", n->o.cluster_addr);
-	out->empty = !configured;
+	out->empty = servers == 0;
 	out->learner = n->o.learner;
 	out->auth = n->o.auth;
 	out->founder = servers == 1 || node_founds_alone(&n->o);
@@ -119,7 +120,8 @@ static void put_hello(const struct node *n, uint64_t cluster_id, node_id incarna
 
 void node_fill_hello(const struct node *n, struct net_hello *out)
 {
-	put_hello(n, n->self.cluster_id, n->self.incarnation, node_is_configured(n), n->conf.count, out);
+	put_hello(n, n->self.cluster_id, n->self.incarnation, n->conf.count, n->rival.state, out);
+	out->has_leader = n->has_leader;
 }
 
 /* ---- any thread ---- */
@@ -148,7 +150,7 @@ void node_self_hello(const struct node *n, struct net_hello *out)
 {
 	struct node_status s;
 	node_get_status(n, &s);
-	put_hello(n, s.cluster_id, s.incarnation, s.configured, s.conf.count, out);
+	put_hello(n, s.cluster_id, s.incarnation, s.conf.count, s.rival, out);
 }
 
 bool node_yields_to_brokers(const struct node *n, struct str id)

@@ -118,6 +118,12 @@ void raft_tick(struct raft *r, uint64_t now_ms)
 		election_tick(r);
 }
 
+void raft_skip_time(struct raft *r, uint64_t now_ms)
+{
+	assert(now_ms >= r->now_ms && r->role == RAFT_FOLLOWER && r->leader == 0);
+	r->now_ms = now_ms;
+}
+
 void raft_peer_lost(struct raft *r, node_id peer, bool refused)
 {
 	ready_recycle(r);

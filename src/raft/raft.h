@@ -143,6 +143,9 @@ void raft_free(struct raft *r); /* accepts NULL */
 /* ---- inputs ---- */
 
 void raft_tick(struct raft *r, uint64_t now_ms); /* monotonic; at the start of each turn, before other inputs */
+/* Before the first tick, if the driver has delayed it on purpose. The delay then does not count as a pause of the
+ * process, after which a server waits a whole election timeout. */
+void raft_skip_time(struct raft *r, uint64_t now_ms);
 void raft_step(struct raft *r, const struct raft_msg *m);
 
 /* Appends on the leader. Fills index and term of each entry (the caller keeps its slab counts). ERR_NOT_LEADER, or

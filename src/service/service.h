@@ -222,6 +222,9 @@ struct svc_session {
 bool svc_session_is(const struct svc *s, const struct svc_session *session, struct str header);
 void svc_session_keep(struct svc_session *session, struct str header, const struct svc_principal *p);
 
+/* Returns true, with the refusal in `a`, while this server must not serve a restored state; see node/boot/rival.c. */
+bool svc_refuse_second_cluster(struct svc *s, struct svc_answer *a);
+
 void svc_run(struct svc *s, const struct svc_request *rq, svc_done done, void *arg);
 
 /* Resume the operations whose wait has ended. */

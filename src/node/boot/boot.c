@@ -213,6 +213,8 @@ static int assemble(struct node *n, struct node_found *f, struct err *e)
 	node_look(n);
 	node_snapshot_open(n, f);
 	rc = node_distrust_if_corrupt(n, f, node_bootstrap_init(n, e));
+	if (rc == 0)
+		rc = node_distrust_if_corrupt(n, f, node_rival_open(n, e));
 	if (rc != 0)
 		return rc;
 	node_status_publish(n);

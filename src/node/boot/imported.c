@@ -8,7 +8,8 @@
  *   snapshots  an image of that, with the same configuration and the cluster's id, in the place of the imported one
  *
  * The last step is the one that counts: until it is durable the directory still is an imported one, and the next start
- * does everything again; no node can have written to that log. After it, it is a directory like any other. */
+ * does everything again; no node can have written to that log. After it, it is a directory like any other, except
+ * that the new cluster serves only if no other one runs beside it; see rival.c. */
 #include "node/node_internal.h"
 
 #include <errno.h>
@@ -252,7 +253,7 @@ int node_take_import(struct node *n, struct err *e)
 		    "--bootstrap",
 		    n->o.data_dir);
 	} else if (rc == 0) {
-		n->o.bootstrap = true; /* raises other_cluster if the old cluster still runs */
+		n->o.bootstrap = true; /* raises other_cluster if a server of the old cluster still runs */
 		rc = adopt(n, info, e);
 		if (rc == 0)
 			log_info("node.import_begun",

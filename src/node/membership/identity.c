@@ -17,6 +17,7 @@
 
 #include "base/mem.h"
 #include "fsm/changes/changes.h"
+#include "fsm/recovery/recovery.h"
 #include "node/node_internal.h"
 
 #define CHECK_MS 1000
@@ -54,11 +55,11 @@ static PRINTF_LIKE(2, 3) void stop_serving(struct node *n, const char *fmt, ...)
 
 /* ---- wiped ---- */
 
-/* A cluster that has other servers, or that started on existing topics as after a restore, is no accident. Its
- * predecessor's servers must not be able to stop it. */
+/* A cluster that has other servers, or that started on existing topics or from a restore, is no accident. Its
+ * predecessor's servers must not be able to stop it. Only a restore takes the log's index as high as the margin. */
 static bool is_empty_founder(const struct node *n)
 {
-	return n->self.minted && n->conf.count <= 1 &&
+	return n->self.minted && n->conf.count <= 1 && n->view.last_index < RECOVERY_INDEX_MARGIN &&
 	       (n->boot.founded || (node_is_reconciled(n) && fsm_domain_version(n->fsm, FSM_DOMAIN_TOPICS) == 0));
 }
 
@@ -86,6 +87,15 @@ void node_identity_on_foreign_peer(struct node *n, const char *link)
 		log_warn("peer.other_cluster", "peer=%s ours=%016" PRIx64, l->addr, n->self.cluster_id);
 }
 
+void node_identity_dial_join_addresses(struct node *n, uint64_t until_ms)
+{
+	for (size_t i = 0; i < n->o.join_count && i < RAFT_SERVERS_MAX; i++) {
+		char name[RAFT_NAME_MAX + 1];
+		snprintf(name, sizeof(name), "check/%zu", i);
+		(void)node_links_hold(n, name, n->o.join[i], until_ms);
+	}
+}
+
 /* A server that leads itself never asks to join, so nothing else dials these addresses. Those of --peers have links. */
 static void probe_join_addresses(struct node *n)
 {
@@ -93,11 +103,7 @@ static void probe_join_addresses(struct node *n)
 	    n->now < n->guard.next_probe_ms)
 		return;
 	n->guard.next_probe_ms = n->now + PROBE_EVERY_MS;
-	for (size_t i = 0; i < n->o.join_count && i < RAFT_SERVERS_MAX; i++) {
-		char name[RAFT_NAME_MAX + 1];
-		snprintf(name, sizeof(name), "check/%zu", i);
-		(void)node_links_hold(n, name, n->o.join[i], n->now + PROBE_MS);
-	}
+	node_identity_dial_join_addresses(n, n->now + PROBE_MS);
 }
 
 /* Two links to one server replace each other, so a probe that has found no other cluster ends at once. */
@@ -143,8 +149,8 @@ void node_identity_on_diverged(struct node *n, const char *leader, raft_index in
 {
 	stop_serving(n,
 	             "leader %s lacks committed entry %" PRIu64
-	             ": a quorum was rolled back; run `veena recover` on this "
-	             "data directory to keep its writes, or empty it to drop them",
+	             ": a quorum was rolled back; to keep its writes, stop all servers and run "
+	             "`veena recover` on this data directory, or empty it to drop them",
 	             leader, index);
 }
 

@@ -13,6 +13,8 @@ struct node_identity_guard {
 bool node_raise_alarm(struct node *n, enum node_alarm_kind kind, const char *server, int64_t value, uint64_t for_ms);
 
 void node_identity_turn(struct node *n);
+/* Holds a link to each address in --join, to learn which cluster is there. */
+void node_identity_dial_join_addresses(struct node *n, uint64_t until_ms);
 void node_identity_on_up(struct node *n, const char *link);
 /* This link leads to a server of another cluster. */
 void node_identity_on_foreign_peer(struct node *n, const char *link);

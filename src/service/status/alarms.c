@@ -361,6 +361,8 @@ static void report_node(const struct ear *to, const struct node_status *st)
 
 	if (st->stopped[0] != '\0')
 		raise_alarm(to, SVC_ALARM_STOPPED, st->stopped, 0);
+	if (st->rival == NODE_RIVAL_BLOCKED)
+		raise_alarm(to, SVC_ALARM_OTHER_CLUSTER, st->rival_reason, 0);
 	if (st->room.low || st->room.out) {
 		buf_printf(&text, "the disk of %s has only %" PRIu64 " bytes free; free some space", st->id,
 		           st->room.free_bytes);

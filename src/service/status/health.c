@@ -31,6 +31,8 @@ bool svc_is_ready(struct svc *s, char *why, size_t cap)
 		text = st->stopped;
 	else if (st->stopping)
 		text = "shutting down";
+	else if (st->rival != NODE_RIVAL_NONE)
+		text = st->rival_reason;
 	else if (st->removed)
 		text = "this server was removed from the cluster; stop it, or empty its data directory to rejoin";
 	else if (st->leader[0] == '\0')
@@ -66,9 +68,31 @@ bool svc_is_current(struct svc *s)
 	return lag_ms <= CURRENT_LAG_MS && svc_is_ready(s, why, sizeof(why));
 }
 
+static void note_block(struct svc *s, struct svc_answer *a)
+{
+	struct json_writer w;
+
+	if (svc_node_status(s, NULL)->rival != NODE_RIVAL_BLOCKED)
+		return;
+	svc_fail_open(a, &w);
+	json_field_bool(&w, "blocked", true);
+	svc_fail_close(a, &w);
+}
+
+bool svc_refuse_second_cluster(struct svc *s, struct svc_answer *a)
+{
+	const struct node_status *st = svc_node_status(s, NULL);
+
+	if (st->rival == NODE_RIVAL_NONE)
+		return false;
+	svc_fail_write(a, 503, "not_ready", "none", 0, "%s", st->rival_reason);
+	note_block(s, a);
+	return true;
+}
+
 int svc_readyz(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
-	char why[300];
+	char why[NODE_REASON_SIZE];
 
 	(void)txn;
 	(void)rq;
@@ -83,5 +107,6 @@ int svc_readyz(struct svc *s, struct store_txn *txn, const struct svc_request *r
 		return 0;
 	}
 	svc_fail(a, 503, "not_ready", NULL, "metastore: node is not ready: %s", why);
+	note_block(s, a);
 	return 0;
 }

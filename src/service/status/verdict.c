@@ -103,7 +103,7 @@ struct verdict {
 	struct arena *arena;
 	const struct fsm_members *members;
 	struct node_status st; /* A copy, because svc_node_status may change between two calls. */
-	char why_unready[300];
+	char why_unready[NODE_REASON_SIZE];
 	bool has_quorum, stale;
 	enum server_state states[RAFT_SERVERS_MAX];
 	uint32_t voters, healthy_voters;
@@ -217,7 +217,10 @@ static void check_quorum(struct verdict *v)
 		add_reason(v, SVC_REASON_NO_QUORUM, NULL,
 		           arena_printf(v->arena, "%s is not a member of a cluster, so writes fail: %s", v->st.id,
 		                        v->st.waiting));
-	else if (!v->has_quorum)
+	else if (v->st.rival == NODE_RIVAL_CHECKING)
+		add_reason(v, SVC_REASON_NO_QUORUM, NULL, v->st.rival_reason);
+	else if (!v->has_quorum &&
+	         v->st.rival != NODE_RIVAL_BLOCKED) /* The alarm other_cluster has the right remedy. */
 		add_reason(v, SVC_REASON_NO_QUORUM, NULL,
 		           arena_printf(v->arena, "%s %s, so writes fail", v->st.id,
 		                        v->st.removed ? "was removed from the cluster"

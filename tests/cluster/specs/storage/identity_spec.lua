@@ -183,6 +183,7 @@ describe("a data directory", function()
 		c:leader():wait_ready()
 		assert.equal(3, wait_stopped(leader:start(), "a quorum was rolled back"))
 		assert.equal(0, (veena(leader, "--yes", "recover", "--data", leader.data, "--id", leader.id)))
+		for _, node in ipairs(others) do node:stop() end
 		bootstrap(leader):wait_ready():get("/v1/topics/t20", 200)
 	end)
 

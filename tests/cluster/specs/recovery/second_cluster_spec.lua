@@ -1,0 +1,315 @@
+-- A restored, recovered or imported server does not serve beside another cluster that has a leader.
+
+local Fleet = require "cluster.fleet"
+local datanodes = require "cluster.datanodes"
+local harness = require "cluster.harness"
+local json = require "dkjson"
+local release = require "cluster.release"
+local workers = require "cluster.worker_commands"
+local proc, eventually = harness.proc, harness.eventually
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+local FLAGS = { "--own-partitions", "off" }
+local WAYS_OUT = "empty data directory.*%-%-allow%-second%-cluster"
+
+-- The fourth server is not started, and no other server knows its address.
+local function options(more)
+	local all = { auth = "secret-of-admin", joiners = 1, flags = FLAGS }
+	for name, value in pairs(more or {}) do all[name] = value end
+	return all
+end
+
+---Takes a backup that has the topic `early`, and returns a shell.
+local function back_up(c)
+	local sh = Fleet.build(c, { topics = { { name = "early" } } }).sh
+	sh:ok("veena backup backup")
+	return sh
+end
+
+local function restore(c, node)
+	if node.pid then node:kill() end
+	node:wipe()
+	c.fleet.sh:ok("veena restore backup --data " .. node.data)
+end
+
+---Starts the server with these flags in place of its --peers or --join.
+local function start_with(node, flags)
+	local peers, joiner = node.cluster.peers, node.joiner
+	node.cluster.peers, node.joiner = nil, nil
+	node:start(flags)
+	node.cluster.peers, node.joiner = peers, joiner
+	return node
+end
+
+---Returns the reason. The server must not be ready at any time before.
+local function wait_blocked(node)
+	local response = eventually(10000, node.id .. " is blocked or ready", function()
+		local readiness = node:get("/readyz")
+		return (readiness.status == 200 or readiness.json.blocked) and readiness
+	end)
+	assert.equal(503, response.status, node.id .. " serves a second cluster")
+	return response.json.error
+end
+
+local function wait_leader(...)
+	local nodes = { ... }
+	return eventually(15000, "the live cluster has a leader", function()
+		for _, node in ipairs(nodes) do
+			if node:is_up() and node:status().role == "leader" then return node end
+		end
+	end)
+end
+
+describe("a server that is restored beside its live cluster", function()
+	harness.case("serves nothing, names the ways out, and rejoins with an empty directory", options(), function(c)
+		local n1, n2, n3 = table.unpack(c.nodes)
+		local sh = back_up(c)
+		n2:post("/v1/users", { username = "late", password = "not in the backup", grants = { { action = "admin" } } }, 201)
+		local late = harness.as("late:not in the backup")
+		local cluster_id = n2:status().cluster_id
+		restore(c, n1)
+		assert.matches(cluster_id .. ".*" .. WAYS_OUT, wait_blocked(n1:start()))
+
+		for _, response in ipairs {
+			n1:post("/v1/topics", { name = "lost" }, 503),
+			n1:post("/v1/workers", { topics = { "jobs" } }, 503),
+			n1:post("/v1/cluster/members?cluster=" .. cluster_id, { id = "b1", addr = "127.0.0.1:1" }, 503),
+			n1:get("/v1/topics", 503),
+			n1:get("/v1/watch", 503),
+			n1:get("/v1/topics", 503, late),
+		} do
+			assert.same({ "not_ready", "none" }, { response.json.code, response.json.outcome })
+		end
+		n1:get("/healthz", 200)
+		assert.matches('veena_alarm{code="other_cluster"[^}]*} 1', n1:get("/metrics", 200).body)
+		n1:wait_said("node.blocked")
+		assert.matches(WAYS_OUT, n1:log())
+		for _, urls in ipairs { "$N1", "$N1,$N2,$N3", "$N3,$N2,$N1" } do
+			assert.matches(WAYS_OUT, sh:exits(1, "veena health --url " .. urls))
+			assert.matches(WAYS_OUT, sh:exits(urls == "$N1" and 1 or 0, "veena recovery status --url " .. urls))
+		end
+		assert.matches("next +other_cluster", sh:exits(1, "veena health"))
+		local report = json.decode(sh:ok("veena --json recovery status --url $N1,$N2"))
+		assert.same({ false, 1 }, { report.active, #report.blocked_servers })
+
+		sh:ok("veena topics create new --url $N1,$N2,$N3")
+		n3:get("/v1/topics/new?consistency=strong", 200)
+		n1:stop()
+		n1:wipe()
+		n1:start():wait_ready():get("/v1/topics/new?consistency=strong", 200)
+	end)
+
+	harness.case("stays blocked without that cluster, until an operator allows a second one", options(), function(c)
+		local n1, n2, n3 = table.unpack(c.nodes)
+		back_up(c)
+		restore(c, n1)
+		local reason = wait_blocked(n1:start())
+		for _, node in ipairs { n1, n2, n3 } do node:kill() end
+		assert.equal(reason, wait_blocked(n1:start()))
+		n1:stop()
+		c.fleet.sh:write("n1/blocked", "damaged")
+		assert.matches(WAYS_OUT, wait_blocked(n1:start()))
+		n1:stop()
+		n1:start { "--allow-second-cluster" }:wait_ready():post("/v1/topics", { name = "copy" }, 201)
+
+		-- It has served now, so the old cluster can only raise the alarm.
+		n1:kill()
+		wait_leader(n2:start(), n3:start())
+		n1:start():wait_ready():get("/v1/topics/copy?consistency=strong", 200)
+		eventually(5000, "n1 raises the alarm", function() return n1:get("/v1/status").body:find("other_cluster") end)
+	end)
+
+	harness.case("is blocked by the leader's call, and can serve as a copy beside it", options { tls = true }, function(c)
+		local n1, n2 = c.nodes[1], c.nodes[2]
+		local sh = Fleet.build(c).sh
+		sh:ok("veena --cacert ca.pem backup backup")
+		restore(c, n1)
+		wait_blocked(start_with(n1, { "--bootstrap" }))
+		n1:stop()
+		start_with(n1, { "--bootstrap", "--allow-second-cluster" }):wait_ready()
+		assert.not_equal(n2:status().cluster_id, n1:status().cluster_id)
+	end)
+
+	harness.case("checks again after a crash during the check", options(), function(c)
+		local n1, n2, n3 = table.unpack(c.nodes)
+		back_up(c)
+		restore(c, n1)
+		n2:pause()
+		n3:pause()
+		n1:start():wait_said("node.checking_for_cluster")
+		n1:kill()
+		n2:resume()
+		n3:resume()
+		wait_leader(n2, n3)
+		wait_blocked(n1:start())
+	end)
+
+	harness.case("is blocked after a recovery from its own directory", options(), function(c)
+		local n1, n2, n3 = table.unpack(c.nodes)
+		n3:stop()
+		Fleet.build(c).sh:ok("veena --yes recover --id n3 --data " .. n3.data)
+		wait_leader(n1, n2)
+		wait_blocked(n3:start())
+	end)
+end)
+
+describe("a restored server at an address that the live cluster does not know", function()
+	local function assert_blocked_by_a_follower(c)
+		local spare = c.nodes[4]
+		local sh = back_up(c)
+		local follower = c:follower()
+		restore(c, spare)
+		wait_blocked(start_with(spare, { "--bootstrap", "--peers", follower.id .. "@" .. follower:cluster_addr() }))
+		assert.equal(3, #c.nodes[1]:get("/v1/cluster/servers?consistency=strong", 200).json)
+		return sh, follower
+	end
+
+	harness.case("is blocked by a follower in --peers or --join", options { steady = true }, function(c)
+		local spare = c.nodes[4]
+		local sh, follower = assert_blocked_by_a_follower(c)
+		spare:stop()
+		spare:wipe()
+		local donor = c.nodes[1] == follower and c.nodes[2] or c.nodes[1]
+		donor:stop()
+		sh:ok(("cp -a %s %s && veena --yes recover --id %s --data %s"):format(donor.data, spare.data, donor.id, spare.data))
+		donor:start():wait_ready()
+		wait_blocked(start_with(spare, { "--join", follower:cluster_addr() }))
+	end)
+
+	if release.veenad then
+		harness.case("is blocked by a cluster of an older release #extended", options { start = false }, function(c)
+			for i = 1, 3 do c.nodes[i].program = release.veenad end
+			assert_blocked_by_a_follower(c:start())
+			c.nodes[4]:stop()
+			restore(c, c.nodes[1])
+			c.nodes[1].program = nil
+			wait_blocked(start_with(c.nodes[1], { "--bootstrap" }))
+		end)
+	end
+
+	harness.case("serves as a rehearsal, and contacts no server of the backup", options(), function(c)
+		local spare = c.nodes[4]
+		back_up(c)
+		restore(c, spare)
+		start_with(spare, { "--bootstrap" }):wait_ready():get("/v1/topics/early", 200)
+		assert.not_matches(" peer%.", spare:log())
+	end)
+end)
+
+describe("a restore after the loss of the quorum", function()
+	harness.case("is not blocked by a leaderless or silent server, which cannot use it either", options(), function(c)
+		local n1, n2, n3 = table.unpack(c.nodes)
+		back_up(c)
+		n3:pause()
+		restore(c, n1)
+		eventually(10000, "n2 has no leader", function() return n2:status().leader == "" end)
+		local from = #n2:log()
+		n1:start():wait_ready():post("/v1/topics", { name = "new" }, 201)
+		n2:wait_said("belongs to cluster", nil, from)
+		assert.not_matches("node.removed", n2:log())
+		for _, node in ipairs { n2, n3 } do
+			node:kill()
+			node:wipe()
+			node:start():wait_ready():get("/v1/topics/new?consistency=strong", 200)
+		end
+	end)
+end)
+
+describe("mistaken restores among crashes", function()
+	local SHARDS, WORKERS = 6, 3
+	-- Appends are atomic, so the order of the lines is the order in which the commands ran.
+	local COMMAND = 'while :; do echo "$SHARD_NUMBER $SHARD_TOKEN/$$" >>"$0"; sleep 0.2; done'
+
+	local function start_worker(c, number)
+		local argv = datanodes.command(c, VEENA, "admin", "worker", "--topic", "jobs", "--name", "w" .. number,
+			"--", "sh", "-c", COMMAND, c.log)
+		argv.out = ("%s/w%d.out"):format(c.dir, number)
+		return c:spawn(argv)
+	end
+
+	local function wait_all_shards_run(c)
+		local from = #harness.read(c.log)
+		eventually(30000, "every shard runs", function()
+			local text = "\n" .. harness.read(c.log):sub(from + 1)
+			for shard = 0, SHARDS - 1 do
+				if not text:find("\n" .. shard .. " ", 1, true) then return false, "shard " .. shard end
+			end
+			return true
+		end)
+	end
+
+	---Fails if a command wrote after its successor had begun. Returns how often a shard changed its command.
+	local function assert_single_owners(c)
+		local current, has_ended, changes = {}, {}, 0
+		for shard, run in harness.read(c.log):gmatch("(%d+) (%S+)\n") do
+			assert(not has_ended[run], ("shard %s had two owners: %s and %s"):format(shard, run, current[shard]))
+			if current[shard] and current[shard] ~= run then
+				has_ended[current[shard]] = true
+				changes = changes + 1
+			end
+			current[shard] = run
+		end
+		return changes
+	end
+
+	harness.case("never give a shard two owners, and lose no acknowledged write #extended", options(), function(c)
+		local n1, n2, n3 = table.unpack(c.nodes)
+		local sh = Fleet.build(c, { settings = { failover_after_s = 5 },
+			topics = { { name = "jobs", stateless = true, partitions = SHARDS } } }).sh
+		sh.variables = sh.variables .. " VEENA_URL=$N1,$N2,$N3"
+		c.log = c.dir .. "/work.log"
+		workers.write(c.log, "")
+		local pids, created = {}, {}
+		for number = 1, WORKERS do pids[number] = start_worker(c, number) end
+		wait_all_shards_run(c)
+
+		local function crash_worker()
+			local number = math.random(WORKERS)
+			proc.kill(pids[number], proc.SIGKILL)
+			proc.wait(pids[number], 10000)
+			pids[number] = start_worker(c, number)
+		end
+		local function crash_server(node)
+			node:kill()
+			proc.sleep_ms(math.random(0, 1500))
+			node:start()
+		end
+		local crashes = {
+			crash_worker,
+			function() crash_server(n1) end,
+			function() crash_server(wait_leader(n2, n3)) end,
+		}
+
+		for round = 1, harness.scaled(1, 20) do
+			sh:ok("veena backup backup")
+			if math.random(2) == 1 then
+				restore(c, n1)
+			else
+				n1:kill()
+				sh:ok("veena --yes recover --id n1 --data " .. n1.data)
+			end
+			wait_leader(n2, n3)
+			n1:start()
+			-- The live cluster keeps its leader until n1 is blocked, since a leaderless one looks like a lost one.
+			crash_worker()
+			proc.sleep_ms(math.random(0, 300))
+			crash_server(n1)
+			wait_blocked(n1)
+			for _ = 1, harness.scaled(2, 4) do crashes[math.random(#crashes)]() end
+			wait_leader(n2, n3)
+			table.insert(created, "t" .. round)
+			sh:ok("veena topics create --stateless --partitions 1 t" .. round)
+			wait_all_shards_run(c)
+			wait_blocked(n1)
+
+			n1:kill()
+			n1:wipe()
+			n1:start():wait_ready()
+			sh:ok("veena health --wait --scope servers --timeout 2m")
+			assert_single_owners(c)
+		end
+		wait_all_shards_run(c)
+		assert.is_true(assert_single_owners(c) > 0, "no shard changed its owner")
+		for _, name in ipairs(created) do n1:get("/v1/topics/" .. name .. "?consistency=strong", 200) end
+	end)
+end)

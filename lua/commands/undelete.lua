@@ -6,15 +6,13 @@ local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local dry_run = require "veena.commands.dry_run"
 local dump = require "veena.commands.dump"
-local dump_format = require "veena.dump.format"
 local files = require "veena.files"
-local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
-local term = require "veena.term"
+local reports = require "veena.commands.undelete_reports"
+local settings = require "veena.commands.undelete_settings"
 
-local POLL_S, REPORTS_WAIT_S, PAUSE_S = 0.25, 60, 600
-local LIFT_WAIT_S = 5 -- Running brokers report at their next heartbeat.
+local PAUSE_S = 600
 local PAUSE_REASON = "undeleting %s"
 local COMMAND = "topics undelete"
 local HOLD_LIFTED = "the hold is lifted, because no broker has reported logs of a deleted topic"
@@ -34,97 +32,38 @@ local function say(call, text)
   end
 end
 
----@return string? id
-local function find_current_id(c, name)
+---@return table? topic
+local function find_topic(c, name)
   local response = c:send("GET", client.topic_path(name) .. "?consistency=strong")
   if response.status == 200 then
-    return json.decode(response.body).id
+    return (json.decode(response.body))
   elseif response.status ~= 404 then
     c:refuse(response)
   end
 end
 
--- Returns the servers' records of the deleted topic, or of every topic that had its name.
----@param report table
----@param id string?
----@return { topic_id: string, members: string[], settings: table? }[]
-local function list_records(report, id)
-  local records = {}
-  for _, record in ipairs(report.retained or {}) do
-    if not id or record.topic_id == id then
-      table.insert(records, record)
-    end
-  end
-  return records
+---@return string? id
+local function find_current_id(c, name)
+  local topic = find_topic(c, name)
+  return topic and topic.id
 end
 
--- Returns the members that may store the topic and have not reported. Without a record, any member may store it.
----@param report table
----@param id string?
----@return string[]
-local function list_awaited(report, id)
-  local records = list_records(report, id)
-  local is_own = {}
-  for _, record in ipairs(records) do
-    for _, member in ipairs(record.members) do
-      is_own[member] = true
-    end
-  end
-  local awaited = {}
-  for _, member in ipairs(report.waiting_for) do
-    if is_own[member] or not records[1] then
-      table.insert(awaited, member)
-    end
-  end
-  return awaited
-end
-
--- Returns the topic's report once its brokers have sent an inventory that is newer than the hold.
+-- Returns the topic's report, or fails if a broker that may store the topic has not reported in time.
 ---@param id string? nil if the id is not chosen yet
 local function await_reports(c, call, name, id)
-  local deadline = os.time() + (call.options["wait-s"] or REPORTS_WAIT_S)
-  while true do
-    local report = c:call("GET", client.path("/v1/recovery", { topic = name }))
-    local awaited = list_awaited(report, id)
-    if #awaited == 0 then
-      return report
-    elseif os.time() >= deadline and report.was_deleted == false and not report.retained[1] then
-      fail("%s did not report, and the servers know of no deleted topic %s; %s", table.concat(awaited, ", "), name,
-        HOLD_STAYS)
-    elseif os.time() >= deadline then
-      fail("%s did not report; the hold keeps the data, so run this command again once every broker is running, or "
-        .. "see docs/operations/recovery.md#undo-a-delete", table.concat(awaited, ", "))
-    end
-    term.sleep(POLL_S)
+  local report = reports.await_topic(c, name, id, call.options["wait-s"])
+  local awaited = reports.list_awaited(report, id)
+  if #awaited == 0 and reports.find_gap(report, id) == "all" then
+    awaited = reports.list_silent_replicas(report, id)
   end
-end
-
----@param ids string[]
-local function has_live_member(c, ids)
-  for _, id in ipairs(ids) do
-    local member = client.try(c.call, c, "GET", "/v1/cluster/members/" .. http.escape(id))
-    if member and member.status == "alive" then
-      return true
-    end
+  if awaited[1] and report.was_deleted == false and not report.retained[1] then
+    fail("%s did not report, and the servers know of no deleted topic %s; %s", table.concat(awaited, ", "), name,
+      HOLD_STAYS)
+  elseif awaited[1] then
+    fail("%s did not report; the hold keeps the data, so run this command again once every broker is running, or "
+      .. "see docs/operations/recovery.md#undo-a-delete", table.concat(awaited, ", "))
   end
-  return false
-end
-
--- A script may run `recovery finish` next, so the other running brokers also get time to report. The topic is served
--- meanwhile. A broker that has just failed still counts as alive, so one that `finish` does not need gets little time.
-local function await_running_brokers(c, call)
-  local began, wait_s = os.time(), call.options["wait-s"] or REPORTS_WAIT_S
-  while true do
-    local report = c:call("GET", "/v1/recovery")
-    local awaited = report.members_at_risk or report.waiting_for
-    if os.time() - began < LIFT_WAIT_S then
-      awaited = report.waiting_for
-    end
-    if not has_live_member(c, awaited) or os.time() - began >= wait_s then
-      return
-    end
-    term.sleep(POLL_S)
-  end
+  return report
 end
 
 -- Returns the ids of the deleted topics that brokers store. The logs of an id that an earlier run has replaced are at
@@ -176,8 +115,12 @@ end
 local function warn_of_outdated_logs(report, name)
   local shown = 0
   for _, difference in ipairs(report.differences) do
-    if difference.outdated then
-      local partition = ("%s/%d"):format(name, difference.partition)
+    local partition = ("%s/%d"):format(name, difference.partition)
+    if difference.awaited_replica then
+      warn("%s stays held: only %s, which was not in sync and has not reported, may still have a log of it; start "
+        .. "that broker and run this command again, or start the partition empty with `veena recovery release %s "
+        .. "--accept-data-loss`", partition, difference.awaited_replica, files.shell_word(partition))
+    elseif difference.outdated then
       local log = difference.logs[1]
       shown = shown + 1
       warn("%s stays held: its best log, on %s up to offset %d, was not in sync and may lack acknowledged records; "
@@ -196,10 +139,10 @@ end
 ---@param body { topic: string, topic_id: string }
 ---@param entries table[]?
 local function warn_of_missing_logs(plan, body, entries)
-  local has_log, count, missing = {}, 0, {}
+  local may_have_log, count, missing = {}, 0, {}
   for _, difference in ipairs(plan.differences) do
     if difference.topic_id == body.topic_id then
-      has_log[difference.partition] = #difference.logs > 0
+      may_have_log[difference.partition] = #difference.logs > 0 or difference.awaited_replica ~= nil
       count = math.max(count, difference.partition + 1)
     end
   end
@@ -211,7 +154,7 @@ local function warn_of_missing_logs(plan, body, entries)
     end
   end
   for partition = 0, count - 1 do
-    if not has_log[partition] then
+    if not may_have_log[partition] then
       table.insert(missing, ("%s/%d"):format(body.topic, partition))
     end
   end
@@ -281,11 +224,27 @@ local function adopt_with_file(c, call, body, steps)
   error(failure, 0)
 end
 
-local function describe_kept_settings(c, name)
+---@param raised undelete.Shortfall[]?
+local function describe_kept_settings(c, name, raised)
   local topic = c:call("GET", client.topic_path(name) .. "?consistency=strong")
   local retention = topic.retention_ms > 0 and ("%d ms"):format(topic.retention_ms) or "forever"
-  return ("%s keeps the settings of the topic that had its name; once the hold is lifted, its retention (%s) also "
-    .. "applies to the old records"):format(name, retention)
+  local exception = ""
+  if raised and raised[1] then
+    exception = (", but the record of the deletion has raised %s"):format(settings.describe_raise(raised))
+  end
+  return ("%s keeps the settings of the topic that had its name%s; once the hold is lifted, its retention (%s) also "
+    .. "applies to the old records"):format(name, exception, retention)
+end
+
+-- A file may be older than the deletion, and a leader before 0.8.0 raises no setting of a newer topic.
+---@param recorded table<string, any>
+local function warn_of_lowered_settings(c, name, recorded)
+  local topic = c:call("GET", client.topic_path(name) .. "?consistency=strong")
+  local shortfalls = settings.list_shortfalls(topic, recorded)
+  if shortfalls[1] then
+    warn("%s has lower settings than when it was deleted; to get those back, run `veena topics alter %s %s` before "
+      .. "you lift the hold", name, files.shell_word(name), settings.format_options(shortfalls))
+  end
 end
 
 -- Has an adoption created the topic during this hold?
@@ -294,41 +253,30 @@ local function has_guesses(report)
   return first ~= nil and first.is_adopted
 end
 
--- A line as `dump` writes it describes the whole topic. A shorter one gets what it omits from the servers' record.
----@param entries veena.DumpEntry[] changed in place
----@param settings table<string, any>
-local function fill_from_record(entries, settings)
-  for _, entry in ipairs(entries) do
-    local is_short = false
-    for field in pairs(dump_format.ALWAYS_DUMPED) do
-      is_short = is_short or entry[field] == nil
-    end
-    if entry.kind == "topic" and is_short then
-      local replicas = tonumber(entry.replicas) or settings.replicas
-      entry.min_in_sync = entry.min_in_sync or math.min(settings.min_in_sync, replicas)
-      for field, value in pairs(settings) do
-        if entry[field] == nil then
-          entry[field] = value
-        end
-      end
-    end
-  end
-end
-
 -- Returns what there is to do: the adoption's `body`, whether the topic `is_back` already, and the `steps` that apply
--- the file. The file replaces guessed settings, but never those of a topic that was not brought back.
+-- the file. With a record of the deletion, it also has the `recorded` settings, and those of a newer topic that are
+-- `raised` to them. The file replaces guessed settings, but never those of a topic that was not brought back.
 local function plan_undelete(c, call, report, entries)
   local name, file = call.args[1], call.options.from
-  local current = find_current_id(c, name)
+  local topic = find_topic(c, name)
+  local current = topic and topic.id
   local body = { topic = name, topic_id = call.options.id or choose_id(report, name, current) }
   local plan = { body = body, current = current, is_back = body.topic_id == current }
   local adoption = not plan.is_back and plan_adoption(c, call, body, current, report)
-  local record = list_records(report, body.topic_id)[1]
+  local record = reports.list_records(report, body.topic_id)[1]
   if entries and not current and record and record.settings then
-    fill_from_record(entries, record.settings)
+    settings.fill_from_record(entries, record.settings)
   end
   plan.steps = entries and dump.plan_topic(c, COMMAND, file, entries)
   plan.adoption = adoption
+  plan.recorded = record and record.settings
+  local has_floor = plan.recorded and record.awaited -- Servers before 0.8.0 keep all settings of a newer topic.
+  if has_floor then
+    body.keep_settings = json.array(settings.list_given(entries or {}))
+  end
+  if has_floor and topic and not entries then
+    plan.raised = settings.list_shortfalls(topic, plan.recorded)
+  end
   if adoption then
     warn_of_missing_logs(adoption, body, entries)
   elseif plan.steps and plan.steps[1] and not has_guesses(report) then
@@ -368,8 +316,11 @@ end
 -- Brokers report their logs only during a hold, and a dry run must not start one.
 local function preview(c, call)
   local name, entries = call.args[1], read_entries(call)
-  local report = c:call("GET", client.path("/v1/recovery", { topic = name }))
-  local has_reports = report.all_deletions and #list_awaited(report, call.options.id) == 0
+  local report = reports.fetch(c, name)
+  local has_reports = report.all_deletions and #reports.list_awaited(report, call.options.id) == 0
+  if has_reports and reports.find_gap(report, call.options.id) == "all" then
+    has_reports = #report.waiting_for == 0
+  end
   local would = {}
   local steps
   if has_reports then
@@ -378,6 +329,9 @@ local function preview(c, call)
     warn_of_outdated_logs(plan.adoption or report, name)
     would[1] = plan.is_back and ("bring nothing back, because %s exists with the id %s"):format(name, plan.current)
       or ("bring back %s with the id %s"):format(name, plan.body.topic_id)
+    if plan.raised and plan.raised[1] then
+      table.insert(would, "raise " .. settings.describe_raise(plan.raised))
+    end
   else
     steps = entries and dump.plan_topic(c, COMMAND, call.options.from, entries)
     would[1] = ("hold all deletions, wait for the brokers' reports, and bring back %s if they store it"):format(name)
@@ -410,18 +364,11 @@ end
 -- The name or the file may be mistyped, so the hold is needed while brokers store any deleted topic. It is also needed
 -- for a broker that has not reported, if that one may store this topic.
 local function is_hold_needed(c, call, name)
-  local deadline = os.time() + math.min(call.options["wait-s"] or LIFT_WAIT_S, LIFT_WAIT_S)
-  local own = c:call("GET", client.path("/v1/recovery", { topic = name }))
-  local function may_be_unreported()
-    return own.was_deleted ~= false and #list_awaited(own, call.options.id) > 0
-  end
-  while #own.waiting_for > 0 and not own.deletable[1] and os.time() < deadline do
-    term.sleep(POLL_S)
-    own = c:call("GET", client.path("/v1/recovery", { topic = name }))
-  end
+  local own = reports.await_any_log(c, name, call.options["wait-s"])
+  local may_be_unreported = own.was_deleted ~= false and #reports.list_silent_replicas(own, call.options.id) > 0
   local report = c:call("GET", "/v1/recovery")
   local has_other_work = report.reason ~= "load" or report.held + report.difference_count + report.at_risk > 0
-  return has_other_work or may_be_unreported() or stores_deleted_topic(c, report)
+  return has_other_work or may_be_unreported or stores_deleted_topic(c, report)
 end
 
 -- Returns true if it has lifted the hold. A finish waits for every member unless it accepts a loss, but those members
@@ -434,7 +381,7 @@ local function lift_needless_hold(c, call, name)
 end
 
 -- It changes nothing.
----@return { plan: table, entries: veena.DumpEntry[]?, has_record: boolean }
+---@return { plan: table, entries: veena.DumpEntry[]? }
 local function prepare(c, call, name)
   local entries, failure = client.try(read_entries, call)
   if failure then
@@ -444,16 +391,15 @@ local function prepare(c, call, name)
   local report = await_reports(c, call, name, call.options.id)
   -- The brokers may have shown an id that is older than the records, and so may be on any member.
   local id = call.options.id or choose_id(report, name, find_current_id(c, name))
-  if #list_awaited(report, id) > 0 then
+  if #reports.list_awaited(report, id) > 0 then
     report = await_reports(c, call, name, id)
   end
-  local plan = plan_undelete(c, call, report, entries)
-  return { plan = plan, entries = entries, has_record = list_records(report, plan.body.topic_id)[1] ~= nil }
+  return { plan = plan_undelete(c, call, report, entries), entries = entries }
 end
 
 -- The hold comes first, because brokers may be about to delete the logs.
 local function hold_and_prepare(c, call, name)
-  local was_held = c:call("GET", client.path("/v1/recovery", { topic = name })).active
+  local was_held = reports.fetch(c, name).active
   c:call("POST", "/v1/recovery/hold", { all_deletions = true })
   say(call, "the recovery hold is active, so brokers delete nothing; waiting for their reports")
   local prepared, failure = client.try(prepare, c, call, name)
@@ -500,8 +446,8 @@ local function undelete(c, call)
   end
   if not plan.is_back and not entries then
     if plan.current then
-      say(call, describe_kept_settings(c, name))
-    elseif prepared.has_record then
+      say(call, describe_kept_settings(c, name, plan.raised))
+    elseif plan.recorded then
       io.stdout:flush()
       io.stderr:write(output.clean(name), " has its former partitions, replicas and numeric settings; its labels and ",
         "schemas come only from --from\n")
@@ -510,8 +456,11 @@ local function undelete(c, call)
     end
   end
   end_pause(c, call, name)
+  if plan.recorded then
+    warn_of_lowered_settings(c, name, plan.recorded)
+  end
   warn_of_outdated_logs(await_reports(c, call, name, plan.body.topic_id), name)
-  await_running_brokers(c, call)
+  reports.await_running_brokers(c, call.options["wait-s"])
   local result, response = c:call("GET", "/v1/recovery")
   output.answer(call, result, response, function()
     local tables = require "veena.commands.recovery_tables"

@@ -51,6 +51,8 @@ return function(limits)
 		["replica_fault.reason"] = about("Cut to 200 bytes"),
 		["replica_fault.topic_id"] = about("The item is ignored unless the topic has this id"),
 		lease_valid = about("False if the broker's lease had run out when it sent this"),
+		["recovery_adopt.keep_settings"] = { maxItems = 3,
+			description = "Which of replicas, min_in_sync and retention_ms are not raised to the deleted topic's" },
 		["inventory.partitions"] = { maxItems = 1000 },
 		["inventory.index"] = about("The index that the watch had reached when the broker began to collect"),
 		["inventory_item.epochs"] = { maxItems = 64 },

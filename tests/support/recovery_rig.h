@@ -124,6 +124,8 @@ static bool collect(void *arg, const struct difference *d)
 	snprintf(p->text + at, sizeof(p->text) - at, "%s%s", at ? " " : "", difference_name(d->kind));
 	if (d->adopt)
 		entry_builder_add(&p->commands, CMD_RECOVERY_TOPIC, d->adopt);
+	if (d->floor)
+		floor_add_commands(d->floor, &p->commands);
 	if (d->raise)
 		entry_builder_add(&p->commands, CMD_RECOVERY_REPLICAS, d->raise);
 	if (d->resume)

@@ -5,6 +5,7 @@
 #include "fsm/recovery/guesses.h"
 
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/recovery/retained.h"
 
 #define MARK_BYTES 2
 
@@ -56,6 +57,14 @@ static uint32_t find_reported_replicas(const struct inventory_row *rows, size_t 
 	return exceeding > 0 && 2 * exceeding >= written ? least : 0;
 }
 
+/* The entry type that raises a held topic's replica count notes a guess, even if the count is from the record. */
+static bool is_recorded_count(struct store_txn *txn, struct arena *arena, const struct fsm_topic *topic, uint32_t count)
+{
+	struct retained_topic record;
+	return retained_get_any(txn, topic->name, fsm_topic_id(topic->record), arena, &record) == 0 &&
+	       record.options.replicas == count;
+}
+
 int guesses_load(struct store_txn *txn, struct arena *arena, const struct fsm_topic *topic,
                  const struct inventory_row *rows, size_t count, struct topic_guesses *out)
 {
@@ -79,6 +88,8 @@ int guesses_load(struct store_txn *txn, struct arena *arena, const struct fsm_to
 		return ERR_CORRUPT;
 	out->guessed_replicas = (uint8_t)mark.p[0];
 	out->is_created = mark.p[1];
+	if (!out->is_created && is_recorded_count(txn, arena, topic, out->guessed_replicas))
+		out->guessed_replicas = 0;
 	rc = record_read_json(&topic_type, topic->record, arena, &record, NULL, NULL);
 	out->retention_ms = rc ? 0 : record.retention_ms;
 	return rc;

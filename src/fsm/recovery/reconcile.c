@@ -40,6 +40,7 @@ struct incarnation {
 
 	const struct inventory_row *newest;    /* of `rows`; NULL if the metadata has a topic of this name */
 	const struct retained_topic *retained; /* NULL unless a deleted topic with a record is adopted */
+	const struct floor_plan *floor;        /* NULL unless that topic also replaces a newer one */
 };
 
 const char *difference_name(enum difference_kind kind)
@@ -115,6 +116,7 @@ static int visit_partition(struct walk *w, struct incarnation *t, uint32_t parti
 	} else if (!known && t->adopts) {
 		survey_plan_resume(&s);
 		d->adopt = t->adopt_visited ? NULL : &t->adopt;
+		d->floor = t->adopt_visited ? NULL : t->floor;
 		d->newest_member = t->newest ? t->newest->member : STR_LIT("");
 		t->adopt_visited = true;
 	} else if (known || t->unknown == DIFFERENCE_DIVERGED ? !survey_classify_served(&s) : rows.count == 0) {
@@ -170,6 +172,12 @@ static int visit_guesses(struct walk *w, const struct incarnation *t)
 			return rc;
 		g.has_new_id = !t->stored || fsm_topic_was_replaced(w->txn, t->name, (struct str){ 0 });
 	}
+	if (t->floor) {
+		g.replicas = t->adopt.replicas;
+		g.min_in_sync = (uint32_t)topic_min_in_sync(&t->floor->options);
+		if (g.reported_replicas <= g.replicas)
+			g.reported_replicas = 0;
+	}
 	w->o->visit_topic(w->o->arg, &g);
 	return 0;
 }
@@ -179,14 +187,22 @@ static int load_retained(struct walk *w, struct incarnation *t)
 	if (t->stored || !t->adopts)
 		return 0;
 	struct retained_topic *record = arena_alloc(&w->arena, sizeof(*record));
-	const int rc = retained_get(w->txn, t->name, t->id, &w->arena, record);
+	int rc = retained_get(w->txn, t->name, t->id, &w->arena, record);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	t->retained = record;
-	if (!t->adopt.exists)
-		t->adopt.replicas = (uint32_t)record->options.replicas;
 	if (record->partitions.count > t->adopt.partitions)
 		t->adopt.partitions = (uint32_t)record->partitions.count;
+	if (!t->adopt.exists) {
+		t->adopt.replicas = (uint32_t)record->options.replicas;
+		return 0;
+	}
+	struct floor_plan *floor = arena_alloc(&w->arena, sizeof(*floor));
+	rc = floor_plan(w->txn, &w->arena, &t->adopt, record, &w->o->kept_settings, floor);
+	if (rc)
+		return rc;
+	t->floor = floor;
+	t->adopt.replicas = (uint32_t)floor->options.replicas;
 	return 0;
 }
 

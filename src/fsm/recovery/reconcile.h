@@ -8,6 +8,7 @@
 
 #include "fsm/members/members.h"
 #include "fsm/protocol/resume.h"
+#include "fsm/recovery/floor.h"
 #include "fsm/recovery/guesses.h"
 #include "fsm/recovery/recovery.h"
 #include "model/entry.h"
@@ -52,6 +53,7 @@ struct difference {
 	size_t log_count;
 	/* The commands that resolve the difference, in this order. Each may be NULL. */
 	const struct cmd_recovery_topic *adopt;
+	const struct floor_plan *floor;
 	const struct cmd_topic_replicas *raise; /* for CMD_RECOVERY_REPLICAS */
 	const struct cmd_recovery_resume *resume;
 	const struct cmd_recovery_rehold *rehold;
@@ -61,19 +63,22 @@ struct difference {
 	bool is_outdated;  /* No replica that was in sync when the topic was deleted has reported a log. */
 	bool is_missing;   /* `logs` has one log, which is at risk and which its member no longer reports. */
 	bool can_choose;   /* An operator can have the partition resume from a log at risk, by naming its member. */
+	/* No log of this partition of a deleted topic was reported, and this former replica has yet to report. */
+	struct str awaited_replica;
 	struct str absent_member; /* A rehold would be possible, but this broker is not running. */
 };
 
 struct reconcile_options {
-	struct str topic;         /* only this topic; absent: all */
-	struct opt_u64 partition; /* only this partition */
-	struct str topic_id;      /* the id that wins a conflict */
-	struct str leader;        /* the leader to name, whatever was reported */
-	struct str chosen;        /* the member whose log at risk a partition in service is to resume from */
-	bool replace;             /* a single reported id wins over the id in the metadata */
-	bool held_only;           /* skip topics without held partitions */
-	bool skip_settled;        /* skip topics that have nothing to adopt or resume */
-	bool keep_topics;         /* plan no new topic, partition or id */
+	struct str topic;              /* only this topic; absent: all */
+	struct opt_u64 partition;      /* only this partition */
+	struct str topic_id;           /* the id that wins a conflict */
+	struct str leader;             /* the leader to name, whatever was reported */
+	struct str chosen;             /* the member whose log at risk a partition in service is to resume from */
+	struct str_list kept_settings; /* See floor_plan. */
+	bool replace;                  /* a single reported id wins over the id in the metadata */
+	bool held_only;                /* skip topics without held partitions */
+	bool skip_settled;             /* skip topics that have nothing to adopt or resume */
+	bool keep_topics;              /* plan no new topic, partition or id */
 	/* If set, a walk over all topics starts after the one named here and pauses after a few thousand partitions. It
 	 * leaves the name to continue from, or nothing at the end. */
 	struct buf *position;

@@ -58,14 +58,20 @@ static int read_record(struct store_txn *txn, struct str key, struct arena *aren
 	return record_read_json(&retained_type, arena_str(arena, row), arena, out, NULL, NULL) ? ERR_CORRUPT : 0;
 }
 
+int retained_get_any(struct store_txn *txn, struct str topic, struct str id, struct arena *arena,
+                     struct retained_topic *out)
+{
+	uint8_t key[STORE_KEY_MAX];
+	return read_record(txn, tombstone_key(key, RECORD, topic, id), arena, out);
+}
+
 int retained_get(struct store_txn *txn, struct str topic, struct str id, struct arena *arena,
                  struct retained_topic *out)
 {
-	uint8_t key[STORE_KEY_MAX];
 	const uint64_t deleted = tombstone_version(txn, topic, id);
 	if (deleted == 0)
 		return ERR_NOTFOUND;
-	const int rc = read_record(txn, tombstone_key(key, RECORD, topic, id), arena, out);
+	const int rc = retained_get_any(txn, topic, id, arena, out);
 	return rc == 0 && out->version != deleted ? ERR_NOTFOUND : rc;
 }
 
@@ -109,12 +115,15 @@ static int add_current_members(struct store_txn *txn, const struct fsm_topic *to
 	return 0;
 }
 
-static void add_recorded_members(const struct retained_topic *record, struct buf *ids)
+static void add_recorded_members(const struct retained_topic *record, enum retained_scope scope, struct buf *ids)
 {
 	const struct held_partition *partitions = record->partitions.items;
-	for (size_t p = 0; p < record->partitions.count; p++)
-		for (size_t i = 0; i < partitions[p].replicas.count; i++)
-			buf_put(ids, &partitions[p].replicas.items[i], sizeof(struct str));
+	for (size_t p = 0; p < record->partitions.count; p++) {
+		const struct str_list *list =
+		    scope == RETAINED_COMPLETE ? &partitions[p].in_sync : &partitions[p].replicas;
+		for (size_t i = 0; i < list->count; i++)
+			buf_put(ids, &list->items[i], sizeof(struct str));
+	}
 }
 
 static struct str_list sort_distinct(struct buf *ids, struct arena *arena)
@@ -132,9 +141,8 @@ static struct str_list sort_distinct(struct buf *ids, struct arena *arena)
 }
 
 int retained_list_members(struct store_txn *txn, const struct fsm_recovery *hold, struct str topic, struct str id,
-                          struct arena *arena, struct str_list *out)
+                          enum retained_scope scope, struct arena *arena, struct str_list *out)
 {
-	uint8_t key[STORE_KEY_MAX];
 	struct retained_topic record;
 	struct fsm_topic current;
 	struct buf ids = { 0 };
@@ -146,12 +154,12 @@ int retained_list_members(struct store_txn *txn, const struct fsm_recovery *hold
 		return rc;
 	const bool exists = rc == 0;
 	if (exists && str_eq(fsm_topic_id(current.record), id))
-		rc = read_record(txn, tombstone_key(key, RECORD, topic, id), arena, &record);
+		rc = retained_get_any(txn, topic, id, arena, &record);
 	else
 		rc = retained_get(txn, topic, id, arena, &record);
 	if (rc)
 		return rc;
-	add_recorded_members(&record, &ids);
+	add_recorded_members(&record, scope, &ids);
 	if (exists)
 		rc = add_current_members(txn, &current, &ids);
 	*out = sort_distinct(&ids, arena);
@@ -163,18 +171,17 @@ int retained_list_members(struct store_txn *txn, const struct fsm_recovery *hold
 static int add_undeleted_members(struct store_txn *txn, const struct fsm_recovery *hold, struct str mark,
                                  struct arena *arena, struct buf *ids)
 {
-	uint8_t key[STORE_KEY_MAX];
 	struct retained_topic record;
 	struct str_list members;
 	if (mark.len <= INCARNATION_LEN)
 		return ERR_NOTFOUND;
 	const struct str topic = { mark.p, mark.len - INCARNATION_LEN - 1 };
 	const struct str id = { mark.p + topic.len + 1, INCARNATION_LEN };
-	int rc = read_record(txn, tombstone_key(key, RECORD, topic, id), arena, &record);
+	int rc = retained_get_any(txn, topic, id, arena, &record);
 	if (rc == 0 && record.index >= hold->index)
 		rc = ERR_NOTFOUND;
 	if (rc == 0)
-		rc = retained_list_members(txn, hold, topic, id, arena, &members);
+		rc = retained_list_members(txn, hold, topic, id, RETAINED_COMPLETE, arena, &members);
 	if (rc == 0)
 		buf_put(ids, members.items, members.count * sizeof(struct str));
 	return rc;
@@ -208,7 +215,7 @@ static int add_members_of_deleted(struct store_txn *txn, struct arena *arena, st
 			return rc;
 		if (record.version != deleted)
 			return ERR_NOTFOUND;
-		add_recorded_members(&record, ids);
+		add_recorded_members(&record, RETAINED_REPLICAS, ids);
 	}
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }

@@ -28,12 +28,22 @@ struct retained_topic {
 MUST_CHECK int retained_get(struct store_txn *txn, struct str topic, struct str id, struct arena *arena,
                             struct retained_topic *out);
 
-/* The members whose reports decide an adoption of this id, sorted and in `arena`: its replicas at the deletion, and
- * those of the topic that has the name now. ERR_NOTFOUND: any member may store it. */
-MUST_CHECK int retained_list_members(struct store_txn *txn, const struct fsm_recovery *hold, struct str topic,
-                                     struct str id, struct arena *arena, struct str_list *out);
+/* The same, but also for a topic that has been brought back since. */
+MUST_CHECK int retained_get_any(struct store_txn *txn, struct str topic, struct str id, struct arena *arena,
+                                struct retained_topic *out);
 
-/* The members whose reports decide the end of a hold that has only undone deletions: those of retained_list_members for
+enum retained_scope {
+	RETAINED_REPLICAS, /* every replica at the deletion */
+	RETAINED_COMPLETE, /* those that were in sync or eligible, whose reports decide an adoption */
+};
+
+/* Lists the replicas of this id at its deletion, and all those of the topic that has the name now, sorted and in
+ * `arena`. ERR_NOTFOUND: any member may store it. */
+MUST_CHECK int retained_list_members(struct store_txn *txn, const struct fsm_recovery *hold, struct str topic,
+                                     struct str id, enum retained_scope scope, struct arena *arena,
+                                     struct str_list *out);
+
+/* The members whose reports decide the end of a hold that has only undone deletions: those of RETAINED_COMPLETE for
  * each topic that it has brought back, and the replicas of the topics that are still deleted. ERR_NOTFOUND: the hold
  * has done or may yet do more, so every member counts. */
 MUST_CHECK int retained_list_undeleted_members(struct store_txn *txn, const struct fsm_recovery *hold,

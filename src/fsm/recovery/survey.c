@@ -112,6 +112,22 @@ static bool has_only_outdated_logs(const struct partition_survey *s)
 	return held->replicas.count > 0 && s->current_logs > 0;
 }
 
+/* An adoption does not wait for a replica that was out of sync. But if the others have already deleted the partition,
+ * that replica has its only records, and would lose them to a partition that starts empty. */
+static struct str find_awaited_replica(const struct partition_survey *s)
+{
+	const struct str_list *replicas = &s->facts.held.replicas;
+	for (size_t i = 0; i < replicas->count && s->current_logs == 0; i++) {
+		const struct fsm_member member = { .id = replicas->items[i] };
+		struct str record;
+		if (fsm_get_member_record(s->txn, member.id, &record) == ERR_NOTFOUND)
+			continue;
+		if (fsm_recovery_waits_for(s->txn, &member) || fsm_member_must_report_again(s->txn, member.id))
+			return member.id;
+	}
+	return STR_LIT("");
+}
+
 void survey_plan_resume(struct partition_survey *s)
 {
 	struct difference *d = &s->difference;
@@ -136,6 +152,7 @@ void survey_plan_resume(struct partition_survey *s)
 	d->resume = &s->resume;
 	d->starts_empty = plan->starts_empty;
 	d->is_outdated = has_only_outdated_logs(s);
+	d->awaited_replica = find_awaited_replica(s);
 	d->is_held_again = s->basis.reheld > 0;
 	d->restored_leader = s->facts.held.leader;
 }
@@ -169,7 +186,7 @@ enum difference_kind survey_classify_held(const struct partition_survey *s)
 	/* An operator has already asked for this partition to resume, so it needs no second command. */
 	if (s->basis.reheld && !plan->gained_replicas)
 		return awaits_reports(s) ? DIFFERENCE_ADOPTING : DIFFERENCE_AGREES;
-	if (s->difference.is_outdated)
+	if (s->difference.is_outdated || s->difference.awaited_replica.len)
 		return DIFFERENCE_UNREPORTED;
 	if (!plan->source)
 		return plan->replica_count ? DIFFERENCE_UNREPORTED : DIFFERENCE_AGREES;

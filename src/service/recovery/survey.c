@@ -2,6 +2,7 @@
 #include "service/recovery/survey.h"
 
 #include "fsm/members/tags.h"
+#include "fsm/policies/policies.h"
 #include "fsm/recovery/retained.h"
 #include "model/topic_options.h"
 
@@ -55,6 +56,8 @@ static void put_difference(struct json_writer *w, const struct difference *d, bo
 		json_field_bool(w, "would_start_empty", true);
 	if (d->is_outdated)
 		json_field_bool(w, "outdated", true);
+	if (d->awaited_replica.len)
+		json_field_str(w, "awaited_replica", d->awaited_replica);
 	if (d->is_missing)
 		json_field_bool(w, "missing", true);
 	if (d->can_choose)
@@ -124,6 +127,8 @@ static void plan_commands(struct survey *s, const struct difference *d, bool sta
 		return;
 	if (d->adopt)
 		entry_builder_add(&s->commands, CMD_RECOVERY_TOPIC, d->adopt);
+	if (d->floor)
+		floor_add_commands(d->floor, &s->commands);
 	if (d->adopt && !d->adopt->exists)
 		plan_pool_label(s, d);
 	if (stays_held)
@@ -167,8 +172,9 @@ static bool visit(void *arg, const struct difference *found)
 	if (would_start_empty && d->kind == DIFFERENCE_AGREES)
 		shown.kind = DIFFERENCE_UNREPORTED;
 	const bool awaits_records = would_start_empty && s->rq->op == SVC_RECOVERY_RELEASE && !s->accepts_loss;
+	const bool awaits_replica = d->awaited_replica.len && s->rq->op == SVC_RECOVERY_ADOPT;
 
-	plan_commands(s, d, awaits_records || (d->is_outdated && !s->releases_outdated));
+	plan_commands(s, d, awaits_records || awaits_replica || (d->is_outdated && !s->releases_outdated));
 	if (s->more && s->partial)
 		return false;
 	s->counts[d->kind]++;
@@ -248,7 +254,7 @@ static int list_waiting(struct svc *svc, struct store_txn *txn, const struct rec
 	const struct fsm_members *members;
 	struct str_list own, involved;
 	struct err e;
-	int rc = retained_list_members(txn, &s->hold, b->topic, b->topic_id, &s->arena, &own);
+	int rc = retained_list_members(txn, &s->hold, b->topic, b->topic_id, RETAINED_COMPLETE, &s->arena, &own);
 	const bool has_record = rc == 0;
 
 	if (rc == 0 || rc == ERR_NOTFOUND)
@@ -298,9 +304,18 @@ static void put_retained_settings(struct json_writer *w, const struct retained_t
 	json_end_object(w);
 }
 
+static void put_ids(struct json_writer *w, const char *name, const struct str_list *ids)
+{
+	json_key(w, name);
+	json_begin_array(w);
+	for (size_t i = 0; i < ids->count; i++)
+		json_put_str(w, ids->items[i]);
+	json_end_array(w);
+}
+
 /* `record` is NULL if the topic is already back. */
 static void put_retained(struct survey *s, struct str id, const struct str_list *members,
-                         const struct retained_topic *record)
+                         const struct str_list *awaited, const struct retained_topic *record)
 {
 	struct json_writer w;
 
@@ -308,11 +323,8 @@ static void put_retained(struct survey *s, struct str id, const struct str_list 
 		return;
 	json_begin_object(&w);
 	json_field_str(&w, "topic_id", id);
-	json_key(&w, "members");
-	json_begin_array(&w);
-	for (size_t i = 0; i < members->count; i++)
-		json_put_str(&w, members->items[i]);
-	json_end_array(&w);
+	put_ids(&w, "members", members);
+	put_ids(&w, "awaited", awaited);
 	if (record)
 		put_retained_settings(&w, record);
 	json_end_object(&w);
@@ -328,13 +340,15 @@ static int list_retained(struct store_txn *txn, struct str topic, struct survey 
 	while (s->retained.count < LISTED_MAX && (rc = retained_next_id(txn, topic, &id)) == 0) {
 		struct arena arena = { 0 };
 		struct retained_topic record;
-		struct str_list members;
+		struct str_list members, awaited;
 
-		rc = retained_list_members(txn, &s->hold, topic, id, &arena, &members);
+		rc = retained_list_members(txn, &s->hold, topic, id, RETAINED_REPLICAS, &arena, &members);
+		if (rc == 0)
+			rc = retained_list_members(txn, &s->hold, topic, id, RETAINED_COMPLETE, &arena, &awaited);
 		if (rc == 0) {
 			const bool is_deleted = retained_get(txn, topic, id, &arena, &record) == 0;
 
-			put_retained(s, id, &members, is_deleted ? &record : NULL);
+			put_retained(s, id, &members, &awaited, is_deleted ? &record : NULL);
 		}
 		arena_fini(&arena);
 		if (rc != 0 && rc != ERR_NOTFOUND)
@@ -360,6 +374,19 @@ static int list_witnesses(struct store_txn *txn, struct survey *s)
 		json_end_object(&w);
 	}
 	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* With --from, the commands before 0.8.0 give the topic the file's settings and expect the adoption to keep them. They
+ * cannot say so in the request, but they pause placement for exactly that step, with a reason that names the topic. */
+static struct str_list list_kept_settings(struct svc *svc, const struct recovery_body *b, struct survey *s)
+{
+	struct control_pause pause;
+
+	if (b->keep_settings.items || !b->topic_id.p ||
+	    fsm_get_pause(s->txn, POLICY_PLACEMENT, fsm_steady_ms(svc->shared->fsm), &s->arena, &pause) != 0 ||
+	    !str_is(pause.reason, arena_printf(&s->arena, "undeleting " STR_FMT, STR_ARG(b->topic))))
+		return b->keep_settings;
+	return floor_settings;
 }
 
 void svc_survey_fini(struct survey *s)
@@ -410,6 +437,7 @@ int svc_survey_run(struct svc *svc, struct store_txn *txn, const struct svc_requ
 		s->partial = !rq->dry_run && b->accept_data_loss && s->hold.held > RECONCILE_COMMANDS_MAX;
 	else
 		s->partial = !rq->dry_run && rq->op != SVC_RECOVERY_GET;
+	options.kept_settings = list_kept_settings(svc, b, s);
 	options.skip_settled = s->partial && !finds_late_logs;
 	rc = svc_get_fleet(txn, &s->arena, &s->fleet);
 	if (rc == 0)

@@ -13,6 +13,7 @@
 struct recovery_body {
 	struct str topic, topic_id, leader, predecessor;
 	struct opt_u64 partition;
+	struct str_list keep_settings; /* See floor_plan. */
 	bool replace, accept_data_loss, all_deletions;
 };
 
@@ -31,8 +32,9 @@ struct survey {
 	struct json_list retained; /* the ids of the requested topic that have a record */
 	struct json_list needed;   /* those of `waiting` whose records a finish could lose */
 	uint64_t counts[DIFFERENCE_COUNT];
-	uint64_t at_risk;    /* logs that may hold records which the partition's leader lacks */
-	uint64_t awaited;    /* those of `waiting` that may store the requested id: all, unless it has a record */
+	uint64_t at_risk; /* logs that may hold records which the partition's leader lacks */
+	uint64_t
+	    awaited; /* those of `waiting` that an adoption of the requested id needs: all, unless it has a record */
 	uint64_t unreported; /* those of `awaited` that have sent no inventory at all in their session */
 	uint64_t resumed, held_again;
 	uint64_t adoptable;         /* diverged partitions that an adoption would hold again */

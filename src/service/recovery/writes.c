@@ -12,7 +12,7 @@
 #define OPTION(kind, name) FIELD(kind, recovery_body, name, #name, FIELD_OMITEMPTY)
 static const struct field adopt_fields[] = {
 	OPTION(STR, topic),         OPTION(STR, topic_id), OPTION(BOOL, replace),
-	OPTION(OPT_U64, partition), OPTION(STR, leader),
+	OPTION(OPT_U64, partition), OPTION(STR, leader),   OPTION(STR_LIST, keep_settings),
 };
 static const struct field release_fields[] = {
 	OPTION(STR, topic),  OPTION(STR, topic_id),          OPTION(OPT_U64, partition),
@@ -55,6 +55,16 @@ static void put_report(struct json_writer *w, const struct survey *s)
 	json_end_object(w);
 }
 
+static bool are_floor_settings(const struct str_list *names)
+{
+	if (names->count > floor_settings.count)
+		return false;
+	for (size_t i = 0; i < names->count; i++)
+		if (!recovery_list_has(&floor_settings, names->items[i]))
+			return false;
+	return true;
+}
+
 static bool parse(struct svc_task *t, struct svc_answer *a)
 {
 	struct recovery_write *w = t->data;
@@ -74,6 +84,9 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 		return svc_bad_field(a, "leader", "leader is not a valid member id");
 	if (b->predecessor.p && !rule_incarnation(b->predecessor))
 		return svc_bad_field(a, "predecessor", "predecessor must be a cluster id of 16 hex digits");
+	if (!are_floor_settings(&b->keep_settings))
+		return svc_bad_field(a, "keep_settings",
+		                     "keep_settings may name only replicas, min_in_sync and retention_ms");
 	if (b->topic.p)
 		t->target = b->topic;
 	return true;

@@ -57,6 +57,33 @@ static void test_an_adoption_restores_the_settings_and_replicas(void **state)
 	rig_check(r);
 }
 
+#define NEWER_ID "00000000000000ff"
+
+/* The newer topic waits for a minimum of 2, which would undo the raise to 3 when it takes effect. */
+static void test_an_adoption_raises_the_settings_of_a_newer_topic(void **state)
+{
+	struct rig *r = *state;
+	const struct cmd_topic_replicas two = { S("t"), S(NEWER_ID), .replicas = { 2, .set = true } };
+	create(r, 3);
+	assert_int_equal(rig_do(r, CMD_TOPIC_DURABILITY, &(struct cmd_topic_durability){ S("t"), S(ID), 3, false }), 0);
+	assert_int_equal(do_delete(r, "t", ID), 0);
+	assert_int_equal(do_create(r, "t", NEWER_ID, 1), 0);
+	assert_int_equal(rig_do(r, CMD_TOPIC_REPLICAS, &two), 0);
+	assert_int_equal(
+	    rig_do(r, CMD_MIN_IN_SYNC_WANTED, &(struct cmd_min_in_sync_wanted){ S("t"), S(NEWER_ID), 2, false }), 0);
+	hold(r);
+	report(r, "b1", 1, 5);
+	report(r, "b2", 1, 5);
+	report(r, "b3", 1, 5);
+	complete_all(r);
+	resolve_with(r, undelete, "recreated");
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2* b3*");
+	assert_int_equal(options_of(r).replicas, 3);
+	assert_int_equal(options_of(r).min_in_sync, 3);
+	assert_int_equal(options_of(r).min_in_sync_wanted, 0);
+	rig_check(r);
+}
+
 static void test_an_outdated_log_does_not_resume_by_itself(void **state)
 {
 	struct rig *r = *state;
@@ -74,12 +101,12 @@ static void test_an_outdated_log_does_not_resume_by_itself(void **state)
 	assert_string_equal(assignment(r, "t", 0), "b1: b1* b3 b2");
 }
 
-static int count_members(struct rig *r)
+static int count_members(struct rig *r, enum retained_scope scope)
 {
 	const struct fsm_recovery now = hold_of(r);
 	struct arena arena = { 0 };
 	struct str_list members;
-	const int rc = retained_list_members(rig_read(r), &now, S("t"), S(ID), &arena, &members);
+	const int rc = retained_list_members(rig_read(r), &now, S("t"), S(ID), scope, &arena, &members);
 	arena_fini(&arena);
 	return rc ? rc : (int)members.count;
 }
@@ -88,10 +115,11 @@ static void test_a_restore_keeps_the_settings_but_waits_for_all(void **state)
 {
 	struct rig *r = *state;
 	create_and_delete(r);
-	assert_int_equal(count_members(r), 3);
+	assert_int_equal(count_members(r, RETAINED_REPLICAS), 3);
+	assert_int_equal(count_members(r, RETAINED_COMPLETE), 2);
 	restore(r);
 	start_sessions(r);
-	assert_int_equal(count_members(r), ERR_NOTFOUND);
+	assert_int_equal(count_members(r, RETAINED_COMPLETE), ERR_NOTFOUND);
 	report(r, "b1", 1, 5);
 	complete_all(r);
 	resolve_with(r, undelete, "new_topic");
@@ -145,6 +173,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		MIGRATED_CASE(test_an_adoption_restores_the_settings_and_replicas),
+		MIGRATED_CASE(test_an_adoption_raises_the_settings_of_a_newer_topic),
 		MIGRATED_CASE(test_an_outdated_log_does_not_resume_by_itself),
 		MIGRATED_CASE(test_a_restore_keeps_the_settings_but_waits_for_all),
 		MIGRATED_CASE(test_a_record_expires_after_a_day),

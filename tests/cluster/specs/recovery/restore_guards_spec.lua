@@ -6,6 +6,8 @@ local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 
 local ALONE = { nodes = 1, alone = true, flags = { "--own-partitions", "off" } }
+-- Before format 7, a deletion leaves no record, as one that is older than a day.
+local WITHOUT_RECORDS = { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "162" } }
 local TAGS = { b1 = { tier = "gold" } }
 local LATE = { topic = "late", topic_id = "0123456789abcdef" }
 
@@ -36,7 +38,7 @@ function Site:restore()
 	self.node:kill()
 	self.node:wipe()
 	self.sh:ok("veena restore backup --data " .. self.node.data)
-	self.node:start():wait_ready()
+	self.node:start { "--allow-second-cluster" }:wait_ready() -- There is no other cluster to wait for.
 end
 
 function Site:moving() return self.node:get("/v1/summary", 200).json.moving end
@@ -315,7 +317,7 @@ describe("guessed settings", function()
 		site.sh:ok("veena recovery status", "check the settings below; then")
 	end)
 
-	harness.case("include those of a topic that was created again with fewer replicas", ALONE, function(c)
+	harness.case("include those of a topic that was created again with fewer replicas", WITHOUT_RECORDS, function(c)
 		local site = begin(c, "b1", "b2", "b3")
 		local old = site:create("t", 1, 3)
 		site.sh:ok("veena --yes topics delete t && veena topics create t -p 1 -r 1 && veena recovery hold")
@@ -517,9 +519,6 @@ describe("veena topics undelete", function()
 			assert.equal(90 * 86400000, site.node:get("/v1/topics/live", 200).json.retention_ms)
 		end)
 
-	-- Before format 7, a deletion leaves no record, as one that is older than a day.
-	local WITHOUT_RECORDS = { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "162" } }
-
 	harness.case("does not list a setting as guessed that the file confirms", WITHOUT_RECORDS, function(c)
 		local site = begin(c, "b1")
 		local logs = { log(site:create("t", 1, 1), 0, 5), log(site:create("u", 1, 1), 0, 5) }
@@ -550,5 +549,139 @@ describe("veena topics undelete", function()
 			assert.equal(old.topic_id, site:row("t").topic_id)
 		end
 		site.sh:exits(1, "veena --yes recovery finish", "data_loss")
+	end)
+
+	local PROTECTED = "veena topics create t --partitions 2 --replicas 3 --min-in-sync 2 --retention-ms 0"
+
+	local function protection(site)
+		local topic = site.node:get("/v1/topics/t", 200).json
+		return { topic.replicas or 1, topic.min_in_sync or 1, topic.retention_ms }
+	end
+
+	-- Deletes a well-protected topic, and creates it again with these options. Returns the logs of the deleted one.
+	local function create_again(site, options)
+		site.sh:ok(PROTECTED)
+		local old = site:row("t")
+		site.sh:ok("veena --yes topics delete t && veena topics create t " .. options)
+		return { log(old, 0, 5, 1), log(old, 1, 5, 1) }
+	end
+
+	local function report_all(site, logs)
+		for _, id in ipairs { "b1", "b2", "b3" } do report_if_asked(site, id, logs) end
+	end
+
+	harness.case("raises a newer topic's settings to those of the deleted one", ALONE, function(c)
+		local site = begin(c, "b1", "b2", "b3")
+		local logs = create_again(site, "--labels team=new")
+		site.sh:ok("veena recovery hold")
+		report_all(site, logs)
+		local raise = "replicas from 1 to 3, min_in_sync from 1 to 2, retention_ms from 604800000 to 0"
+		site.sh:ok("veena topics undelete t --dry-run", "would raise " .. raise)
+		local out = undelete(site, "t", logs, { b2 = logs, b3 = logs })
+		assert.matches(raise .. ".*exit=0", out)
+		assert.not_matches("may have had other values", out)
+		assert.not_matches("lower settings", out)
+		assert.same({ 3, 2, 0 }, protection(site))
+		assert.same({ team = "new" }, site.node:get("/v1/topics/t", 200).json.labels)
+		report_all(site, logs)
+		site.sh:ok("veena --yes recovery finish", "0 reported log(s) become deletable")
+		assert.equal(3, #site:row("t", 1).replicas)
+	end)
+
+	harness.case("raises them in a plain adoption too, and lowers none", ALONE, function(c)
+		local site = begin(c, "b1", "b2", "b3", "b4")
+		local logs = create_again(site, "--partitions 2 --replicas 4 --min-in-sync 1 --retention-ms 1h")
+		site.sh:ok("veena recovery hold")
+		report_all(site, logs)
+		report_if_asked(site, "b4", {})
+		local body = { topic = "t", topic_id = logs[1].topic_id, keep_settings = { "labels" } }
+		assert.equal("keep_settings", site.node:post("/v1/recovery/adopt", body, 400).json.field)
+		site.sh:ok("veena --yes recovery adopt t --id " .. logs[1].topic_id)
+		assert.same({ 4, 2, 0 }, protection(site))
+	end)
+
+	harness.case("lowers only the settings that a file names, and warns of them", ALONE, function(c)
+		local site = begin(c, "b1", "b2", "b3")
+		local logs = create_again(site, "")
+		site.sh:write("short", '{"kind":"topic","name":"t","retention_ms":7200000}')
+		local out = undelete(site, "t --from short", logs, { b2 = logs, b3 = logs })
+		assert.same({ 3, 2, 7200000 }, protection(site))
+		site.sh:ok((out:match("lower settings than when it was deleted.-`(.-)`.*exit=0")))
+		assert.same({ 3, 2, 0 }, protection(site))
+	end)
+
+	harness.case("keeps the settings that a released command has taken from a file", ALONE, function(c)
+		local site = begin(c, "b1", "b2", "b3")
+		local logs = create_again(site, "--retention-ms 2h")
+		site.sh:ok("veena recovery hold")
+		report_all(site, logs)
+		site.node:post("/v1/control/placement/pause", { reason = "undeleting t" }, 200)
+		site.node:post("/v1/recovery/adopt", { topic = "t", topic_id = logs[1].topic_id }, 200)
+		assert.equal(7200000, protection(site)[3])
+	end)
+
+	-- Deletes a topic whose replicas on b3 are out of sync. Returns the logs of its two partitions.
+	local function delete_without_b3(site)
+		site.node:post("/v1/control/rebalance/pause", { reason = "the replicas must stay" }, 200)
+		site.sh:ok(PROTECTED)
+		site.fleet.brokers.b3:stop()
+		local logs = {}
+		for partition = 0, 1 do
+			local row = eventually("b3 is out of sync", function()
+				local current = site:row("t", partition)
+				for _, replica in ipairs(current.replicas) do
+					if replica.id == "b3" then return not replica.in_sync and current end
+				end
+			end)
+			table.insert(logs, log(row, partition, 5, row.leader_epoch))
+		end
+		site.sh:ok("veena --yes topics delete t")
+		return logs
+	end
+
+	harness.case("does not wait for a replica that was out of sync, and neither does the finish", ALONE, function(c)
+		local site = begin(c, "b1", "b2", "b3")
+		local logs = delete_without_b3(site)
+		assert.matches(": b2 did not report.*exit=1", undelete(site, "t --wait-s 2", logs))
+		assert.matches("t is back.*exit=0", undelete(site, "t --wait-s 3", logs, { b2 = logs }))
+		assert.same({ 3, 2, 0 }, protection(site))
+		assert.not_equal("", site:row("t", 1).owner_id)
+		site.sh:ok("veena --yes recovery finish", "no recovery hold is active")
+	end)
+
+	harness.case("holds what only such a replica may store, and does not serve its log unasked", ALONE, function(c)
+		local site = begin(c, "b1", "b2", "b3")
+		local logs = delete_without_b3(site)
+		assert.matches(": b3 did not report; the hold keeps.*exit=1", undelete(site, "t --wait-s 2", {}, { b2 = {} }))
+		assert.is_true(site.node:get("/v1/recovery", 200).json.active)
+
+		local first = { logs[1] }
+		local out = undelete(site, "t --wait-s 2", first, { b2 = first })
+		assert.matches("t/1 stays held: only b3.*exit=0", out)
+		assert.not_matches("start empty", out)
+		assert.not_equal("", site:row("t", 0).owner_id)
+		site.sh:exits(1, "veena --yes recovery finish", "data_loss")
+		site:register("b3")
+		out = undelete(site, "t", first, { b2 = first, b3 = { log(logs[2], 1, 3, 1) } })
+		assert.matches("t/1 stays held: its best log, on b3.*exit=0", out)
+		assert.equal("", site:row("t", 1).owner_id)
+	end)
+
+	harness.case("waits for the other running brokers if the topic's own have no log", ALONE, function(c)
+		local site = begin(c, "b2")
+		local t = site:create("t", 1, 1)
+		site:register("b1")
+		site.sh:ok("veena --yes topics delete t")
+		local wait = site.sh:start("veena topics undelete t")
+		eventually("b2 has reported", function()
+			report_if_asked(site, "b2", {})
+			local report = site.node:get("/v1/recovery", 200).json
+			return report.active and #report.waiting_for == 1
+		end)
+		harness.proc.sleep_ms(1000) -- The command polls several times, and must not conclude anything.
+		report_if_asked(site, "b1", { log(t, 0, 5) })
+		local code, out = wait()
+		assert.equal(0, code, out)
+		assert.matches("t/0 stays held: its best log, on b1", out)
 	end)
 end)

@@ -4540,6 +4540,7 @@ components:
       type: object
       properties:
         absent_member: { type: string }
+        awaited_replica: { type: string }
         can_choose: { type: boolean }
         kind: { type: string }
         leader: { type: string }
@@ -4620,6 +4621,9 @@ components:
     error:
       type: object
       properties:
+        blocked:
+          type: boolean
+          description: "Whether this restored server does not serve because another cluster had a leader"
         code: { allOf: [{ $ref: "#/components/schemas/error_code" }], description: "A stable name for the problem" }
         error: { type: string, description: "The problem in words, which can change between releases" }
         field: { type: string, description: "The field or parameter that is wrong" }
@@ -6196,6 +6200,11 @@ components:
       type: object
       additionalProperties: false
       properties:
+        keep_settings:
+          type: array
+          description: "Which of replicas, min_in_sync and retention_ms are not raised to the deleted topic's"
+          items: { type: string }
+          maxItems: 3
         leader: { type: string, maxLength: 63, pattern: "^[A-Za-z0-9._-]*$" }
         partition: { type: integer, format: int64, minimum: 0 }
         replace: { type: boolean }
@@ -6691,6 +6700,7 @@ components:
     retained_topic:
       type: object
       properties:
+        awaited: { type: array, items: { type: string } }
         members: { type: array, items: { type: string } }
         settings: { type: object, additionalProperties: {} }
         topic_id: { type: string }

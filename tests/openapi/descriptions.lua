@@ -234,6 +234,7 @@ return {
 		members = "The members that the problem concerns",
 		links = "The children that still use the remote",
 		removed = "Whether the id belonged to a member that has been removed",
+		blocked = "Whether this restored server does not serve because another cluster had a leader",
 		reasons = "Every reason, if there are several",
 		kind = "The kind of the policy that failed",
 		line = "The line of the policy at which it failed",

@@ -8,7 +8,7 @@
 -- Make a new field optional: servers of the previous release respond without it during an upgrade.
 return {
 	error = [[error code:error_code field? outcome?:(none,unknown) index?:uint registration?:uint members?:string[]
-		links?:string[] removed?:bool
+		links?:string[] removed?:bool blocked?:bool
 		reasons?:reason[] kind? line?:int reason? traceback? logs?:string[] +loss]],
 	reason = "code message",
 	dry_run = [[dry_run:bool would:bool intents:planned[] reasons:reason[]
@@ -77,12 +77,12 @@ return {
 		resumed:uint more:bool all_deletions?:bool witnesses?:witness[] members_at_risk?:string[] adoptable?:uint
 		held_again?:uint would_start_empty?:uint settings?:guessed_setting[] setting_count?:uint
 		outdated?:uint was_deleted?:bool retained?:retained_topic[] warning?]],
-	retained_topic = "topic_id members:string[] settings?:any{}",
+	retained_topic = "topic_id members:string[] awaited?:string[] settings?:any{}",
 	guessed_setting = "topic setting value:uint reported?:uint replicas:uint is_adopted:bool from_record?:bool",
 	refusal = "member kind:(broker,worker) code message cluster_id?",
 	witness = "member user? seen_index?:uint log_index?:uint",
 	difference = "kind topic topic_id partition:uint restored_leader? leader? can_choose?:bool absent_member? "
-		.. "missing?:bool outdated?:bool would_start_empty?:bool logs:reported_log[]",
+		.. "missing?:bool outdated?:bool awaited_replica? would_start_empty?:bool logs:reported_log[]",
 	reported_log = "member epoch:uint leo:uint at_risk:bool at_risk_from?:uint",
 	deletable_log = "kind topic topic_id partition:uint +reported_log",
 	recovery_terms = "recovery?:recovery_notice rolled_back?:bool",

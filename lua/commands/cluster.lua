@@ -94,7 +94,9 @@ local function connect_to_another(c, id)
   local current = identify(c, c.urls[c.at])
   local urls = { c.urls[c.at], table.unpack(c.urls) }
   if current.id == id then
-    for _, server in ipairs(client.try(c.call, c, "GET", SERVERS) or {}) do
+    -- The removed server's list is stale, but good enough to find the others, so the read must not warn.
+    local response = c:exchange("GET", SERVERS)
+    for _, server in ipairs(response and response.status == 200 and json.decode(response.body) or {}) do
       if (server.http_addr or "") ~= "" then
         table.insert(urls, c:peer(server.http_addr).urls[1])
       end

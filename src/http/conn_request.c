@@ -20,7 +20,7 @@ static bool is_stale_read(const struct http_call *call, const struct svc_answer 
 {
 	if (!call->fields[HTTP_FIELD_CLIENT].p)
 		return false;
-	const bool is_confirmed = a->status == 200 && (call->asks_leader || call->rq.strong);
+	const bool is_confirmed = (a->status == 200 || a->status == 404) && (call->asks_leader || call->rq.strong);
 
 	return !is_confirmed && !svc_is_current(call->thread->svc);
 }

@@ -24,7 +24,9 @@ local GOALS = [[
 ---@class layout.Plan
 ---The cluster view, without this decision's changes
 ---@field cluster veena.Cluster
----The `options` that `goals` got
+---The parameters of the layout and of the rebalance, and the fleet settings, as `goals` got them
+---@field params table<string, any>
+---An older name of `params`
 ---@field options table<string, any>
 ---The members, without the servers that own nothing. Use it for a mean, or for a rule about all brokers.
 ---@field brokers layout.Member[]
@@ -109,7 +111,7 @@ local GOALS = [[
 ---@field fault_reason? string
 ---@field site? string
 ---@field pool string
----Relative capacity, 1 on average
+---Its weight from `weight_tag`, 1 on average
 ---@field weight number
 ---@field alive boolean
 ---@field draining boolean

@@ -32,6 +32,11 @@ local function add_private_modules(warnings, file, source)
       table.insert(warnings, warning_records.new("private_module", required))
     end
   end
+  for at, method in source:gmatch("():%s*(engine_[%w_]+)%s*%(") do -- Every private method of the view has this prefix.
+    local _, line_ends = source:sub(1, at):gsub("\n", "")
+    local fields = { file = file, line = line_ends + 1, module = "cluster:" .. method }
+    table.insert(warnings, warning_records.new("private_module", fields))
+  end
 end
 
 ---Returns a warning for each global that the policy or one of its modules reads, but that is set nowhere.
@@ -54,7 +59,7 @@ function advice.unset_globals(policy)
 end
 
 ---Returns the policy's own warnings, and one for each function whose name is close to that of an optional one, each use
----of a private module, and each global that is set nowhere.
+---of a private module or method, and each global that is set nowhere.
 ---@param policy userdata
 ---@return veena.Warning[]
 function advice.warnings(policy)

@@ -477,7 +477,7 @@ local function run_passes(veena, trial, c, out)
   local kind, passes = trial.kind, trial.args.passes or 1
   for pass = 1, passes do
     local call = arguments(c, veena.kinds[kind], trial.args, trial.topic)
-    call.placement, call.layout = trial.placement, trial.layout
+    call.placement, call.layout, call.rebalance = trial.placement, trial.layout, trial.rebalance
     local r = run(kind, veena.try, trial.policy, c, call)
     append(out.intents, r.intents, passes > 1 and pass or nil)
     append(out.refused, r.refused, passes > 1 and pass or nil)
@@ -567,7 +567,8 @@ function ask.try(veena, texts, c, kind, args, _, records_engine, file_modules)
     intents = veena.list(), refused = veena.list(), logs = veena.list(), instructions = 0, index = c.index,
     view = args.view and veena.json(veena.describe(c)) or nil,
   }
-  local trial = { kind = kind, policy = policy, placement = placement, layout = layout, args = args, topic = topic }
+  local trial = { kind = kind, policy = policy, placement = placement, layout = layout, args = args, topic = topic,
+    rebalance = kind == "placement" and load_other(c, texts, "rebalance") or nil }
   run_passes(veena, trial, c, out)
   if kind == "rebalance" and groups[1] and not (args.topic or args.member) then
     trial.layout = workers.tolerate_errors(layout)

@@ -25,6 +25,26 @@ local function mentions_any(text, words)
   return false
 end
 
+-- By kind, how a rule usually names a member.
+local MEMBER_NAMES = { rebalance = { ".from.", ".to.", ".source." }, liveness = { "member." } }
+
+---@param pushed spec.PushedPolicy
+---@return boolean
+local function needs_format_8(pushed)
+  local text = pushed.text
+  if pushed.kind == "layout" then -- An older layout may keep a value of its own under that name.
+    return advice.mentions(text, "plan.params") and not advice.mentions(text, "plan.params = ")
+  end
+  for _, member in ipairs(MEMBER_NAMES[pushed.kind] or {}) do
+    for _, count in ipairs{ "replicas", "singles", "leads" } do
+      if text.source:find(member .. count, 1, true) and not text.source:find(member .. count .. " = ", 1, true) then
+        return true
+      end
+    end
+  end
+  return false
+end
+
 ---@param pushed spec.PushedPolicy
 ---@return boolean
 local function needs_format_7(pushed)
@@ -82,6 +102,7 @@ local function needs_format_2(pushed)
 end
 
 local NEWEST_FIRST = {
+  { format = 8, is_needed = needs_format_8 },
   { format = 7, is_needed = needs_format_7 },
   { format = 6, is_needed = needs_format_6 },
   { format = 5, is_needed = needs_format_5 },

@@ -87,6 +87,7 @@ function Trial:ask(kind, c, args)
     error(OUT_OF_WORK)
   end
   args.kind, args.layout, self.called[kind], self.called.layout = kind, self.policies.layout, true, true
+  args.rebalance = self.policies.rebalance
   local ok, r = pcall(veena.try, self.policies[kind], c, args)
   self.budget.left = self.budget.left - CALL_WORK - (r.instructions or 0)
     - (ok and INTENT_WORK * (#r.intents + #r.refused) or 0)

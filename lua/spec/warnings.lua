@@ -75,6 +75,7 @@ warnings.CODES = {
   },
 
   accepts_nil = { is_from_sandbox = true, is_advisory = true },
+  slow_rule = { is_from_sandbox = true, is_advisory = true, is_about_cluster = true },
   hook_failed = { is_from_sandbox = true },
   goal_undone = { is_from_sandbox = true },
   unused_parameter = { is_from_sandbox = true, is_advisory = true },

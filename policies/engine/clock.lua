@@ -8,6 +8,7 @@
 local clock = {}
 
 local GOLDEN_RATIO = 0x9e3779b97f4a7c15
+local ACTIVE_S = 30
 
 -- ---- timers ----
 
@@ -29,6 +30,12 @@ function clock.is_recent(plan, at, limit_s)
     return true
   end
   return false
+end
+
+---A policy keeps no state, so a recent move stands for "the rebalance is under way".
+---@type fun(plan: engine.Plan, totals: engine.Survey): boolean
+function clock.has_just_moved(plan, totals)
+  return clock.is_recent(plan, totals.moved_at, ACTIVE_S)
 end
 
 ---@type fun(plan: engine.Plan, deadline: number): boolean

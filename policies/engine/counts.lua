@@ -4,10 +4,10 @@
 local budget = require "engine.budget"
 local changes = require "engine.changes"
 local clock = require "engine.clock"
+local closed = require "engine.closed"
 local even = require "engine.even"
 local fleet = require "engine.fleet"
 local model = require "engine.model"
-local objections = require "engine.objections"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
 local pick = require "engine.pick"
@@ -21,6 +21,16 @@ local SETTLE_S = 600 -- A partition that moved this recently is not moved again 
 local WIDENING = 4   -- the factor between two bounds on the load
 local FOLLOWING = 3  -- moves for the load that may follow each move in flight, one for each replica
 local THIN = 8       -- slices from which a search of one is worth trying before that of a whole member
+
+---Where placement follows the disks, a large member has more on purpose. It may also keep one replica beyond its share,
+---because each topic is rounded by itself.
+---@type fun(from: engine.Member, held: integer, to: engine.Member, to_held: integer): boolean
+local function suits_disks(from, held, to, to_held)
+  if from.effective_weight == to.effective_weight then
+    return true
+  end
+  return (to_held + 1) / to.effective_weight <= (held - 1) / from.effective_weight
+end
 
 -- ---- replicas ----
 
@@ -98,7 +108,7 @@ local function pick_after_load(plan, field, query)
   end
   -- If even the lightest partitions cannot close the gap, preferring them would only add moves.
   local gap = from[field] - to[field]
-  if plan.is_large and not query.looks and from.lightest * gap <= limit then
+  if not query.looks and from.lightest * gap <= limit then
     local p = pick_within_share(plan, query, limit, gap * #plan.pool_of[to.pool])
     if p or query.gave_up then
       return p
@@ -147,7 +157,10 @@ local function even_pool(plan, pool, field)
       return ("%s has %d%s, %s has %d"):format(from.id, from[field], noun, to.id, to[field])
     end,
     pick = function(query)
-      if plan.load_limit then
+      if plan.has_mixed_disks and not suits_disks(query.from, query.from[field], query.to, query.to[field]) then
+        budget.charge(plan.budget, 60)
+        return nil, true
+      elseif plan.load_limit then
         return pick_after_load(plan, field, query)
       end
       return pick.by_topic(plan, query)
@@ -185,20 +198,15 @@ function counts.replicas(plan, goal)
     return is_exchange or (to[counter] + 1) / to.weight <= from[counter] / from.weight
   end
   function goal.plan()
-    local slices = plan.slices
-    if plan.is_large then
-      -- Members with nearly even counts take turns, and reading all their partitions would allow only a few moves.
-      survey.thin_out(plan, estimate_member_moves(plan))
-    end
-    for _, field in ipairs{ "singles", "replicas" } do
-      search.renew(plan)
-      for pool in search.rotate(plan, plan.pools) do
-        even_pool(plan, pool, field)
+    -- Members with nearly even counts take turns, and reading all their partitions would allow only a few moves.
+    survey.with_thin_slices(plan, survey.count_slices_for(plan, estimate_member_moves(plan)), function()
+      for _, field in ipairs{ "singles", "replicas" } do
+        search.renew(plan)
+        for pool in search.rotate(plan, plan.pools) do
+          even_pool(plan, pool, field)
+        end
       end
-    end
-    if plan.slices ~= slices then
-      survey.divide(plan, slices)
-    end
+    end)
   end
 end
 
@@ -262,6 +270,11 @@ local function spread_topic(plan, entry, from, to)
   plan.seeks_exchange = false
 end
 
+---@type fun(plan: engine.Plan, topic: string, from: engine.Member, to: engine.Member): boolean
+local function is_skewed_by_disks(plan, topic, from, to)
+  return not plan.has_mixed_disks or suits_disks(from, model.count(plan, from, topic), to, model.count(plan, to, topic))
+end
+
 ---@type fun(plan: engine.Plan)
 local function spread_topics_in_slice(plan)
   if plan.slots.moving > 0 then
@@ -270,9 +283,10 @@ local function spread_topics_in_slice(plan)
   for skew in search.rotate(plan, plan.survey.skewed) do
     local from = plan.by_id[skew.from]
     local to = plan.by_id[skew.to]
-    if plan.slots.moves > 0 and from.responsive and to.responsive and not objections.to_member(plan, to) then
+    if plan.slots.moves > 0 and from.responsive and to.responsive and not closed.guess(plan, from, to) then
       local entry = model.holdings(plan, from).by_topic[skew.topic]
-      if entry and pick.topic_gap(plan, skew.topic, from, to) > 1 then
+      local is_skewed = entry and pick.topic_gap(plan, skew.topic, from, to) > 1
+      if is_skewed and is_skewed_by_disks(plan, skew.topic, from, to) then
         spread_topic(plan, entry, from, to)
       end
     end

@@ -5,21 +5,12 @@ local clock = require "engine.clock"
 local model = require "engine.model"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
+local sums = require "engine.sums"
 
 local doubts = {}
 
--- A group's averages are young until one of its workers has sent this many reports.
-local WINDOW = 40
 -- A start, the 150 s for which the leader keeps a moved shard's average, and the three reports that restart it.
 local WARM_UP_S = 210
-
----@type fun(m: engine.Member): number
-local function count_reports(m)
-  if m.ledger then
-    return m.ledger.reports
-  end
-  return 0
-end
 
 ---Returns the load of the worker's shards that have moved recently. In a young group, their averages may be those of a
 ---warm-up: of their first start, or of one that was under way at an election.
@@ -57,13 +48,12 @@ end
 ---@param sum engine.Sum
 ---@return fun(from: engine.Member, to: engine.Member, least_gap: number): boolean
 function doubts.new(plan, sum)
-  local oldest = 0.0
+  local oldest = sums.count_reports(plan)
   local is_reported = false
   for _, m in ipairs(plan.eligible) do
     is_reported = is_reported or reports_own(m, sum.metric)
-    oldest = math.max(oldest, count_reports(m))
   end
-  local may_be_warming = oldest < WINDOW and clock.is_recent(plan, plan.survey.moved_at, WARM_UP_S)
+  local may_be_warming = oldest < sums.WINDOW and clock.is_recent(plan, plan.survey.moved_at, WARM_UP_S)
   local warming = {}
   return function(from, to, least_gap)
     if oldest == 0 then

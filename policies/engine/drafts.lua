@@ -23,6 +23,7 @@ local drafts = {}
 ---@field member engine.Member the target after levelling
 ---@field choices engine.Member[] the targets that levelling may use without crowding the topic
 ---@field all_choices engine.Member[] the same with those that do crowd it
+---@field must_wait? boolean an earlier drain may need its place; see side_by_side.lua
 
 ---@class engine.TargetRanking
 ---@field members engine.Member[]
@@ -30,7 +31,6 @@ local drafts = {}
 
 local CHOICES <const> = 12 -- equally good targets to compare for each replica
 local BESIDE <const> = 1e6 -- the score of a target that holds the partition's parent or child
-local SKEW <const> = 2     -- With one more replica, this difference in a topic is one that the survey may report.
 
 local charge = budget.charge
 
@@ -40,7 +40,7 @@ local function fill(p, m)
   if p.load > 0 then
     return (m.load + p.load) / m.size
   end
-  return (m[p.counter] + 1) / m.weight
+  return (m[p.counter] + 1) / m.effective_weight
 end
 
 ---Counting a topic's replicas reads its partitions, so it stops when work is short.
@@ -49,7 +49,7 @@ local function topic_fill(plan, p, m)
   if plan.budget.work <= budget.RESERVE then
     return 0
   end
-  return (model.count(plan, m, p.topic) + 0.5) / m.weight
+  return (model.count(plan, m, p.topic) + 0.5) / m.effective_weight
 end
 
 ---Returns how much the member has, in all and of the partition's topic. The fullest one should give up a replica.
@@ -140,7 +140,7 @@ end
 ---replicas of the topic than `best`, or else `best`. `scores` has the `topic_fill` of those that may be chosen.
 ---@type fun(targets: engine.Member[], scores: number[], best: engine.Member, score: number): engine.Member
 local function avoid_skew(targets, scores, best, score)
-  local most = math.min(score - SKEW / best.weight, score / 2)
+  local most = math.min(score - model.SKEW / best.effective_weight, score / 2)
   for i, m in ipairs(targets) do
     if scores[i] and scores[i] <= most then
       return m
@@ -182,7 +182,7 @@ local function choose_target(plan, need, targets)
     return nil
   end
   -- With loads, a fuller target would cost about as many moves for the load as it saves.
-  if plan.is_large and p.load == 0 and best_score > least and not need.cause.is_urgent then
+  if p.load == 0 and best_score > least and not need.cause.is_urgent then
     best = avoid_skew(targets, scores, best, best_score)
   end
   local choices = {}
@@ -301,6 +301,18 @@ local function waits_for_bytes(need, obstacle)
   return obstacle == obstacles.IN_FLIGHT and not need.p.busy and need.cause.kind == "repair"
 end
 
+---Calls `run`, and tells the hooks meanwhile if it serves a repair; see engine.RepairSearch.
+---@type fun(plan: engine.Plan, need: engine.Need, run: function, ...: any): any, any
+local function run_for_need(plan, need, run, ...)
+  if not (plan.errors and need.cause.kind == "repair") then
+    return run(...)
+  end
+  plan.repair = { spent = {} }
+  local first, second = run(...)
+  plan.repair = nil
+  return first, second
+end
+
 ---Drafts a move for the need, and counts it in the model. Returns the obstacle, or else nil and the target.
 ---@type fun(plan: engine.Plan, queue: engine.Queue, need: engine.Need): engine.Obstacle?, engine.Member?
 function drafts.add(plan, queue, need)
@@ -309,7 +321,7 @@ function drafts.add(plan, queue, need)
   local draft
   charge(plan.budget, 50)
   if not obstacle or waits_for_bytes(need, obstacle) then
-    draft, obstacle = find_target(plan, queue, need)
+    draft, obstacle = run_for_need(plan, need, find_target, plan, queue, need)
   end
   if not draft then
     ---@cast obstacle engine.Obstacle
@@ -373,7 +385,9 @@ end
 local function admit(plan, queue, draft)
   local need = draft.need
   local to = draft.member
-  if need.awaited and need.awaited[to] then
+  if draft.must_wait then
+    return true
+  elseif need.awaited and need.awaited[to] then
     require("engine.drains").wait_for(plan, queue.drains, need.from, to)
     return true
   end
@@ -424,11 +438,14 @@ local function commit(plan, queue)
   for i = 1, #list do
     withdraw(list[i])
   end
+  if queue.drains and queue.drains.side_by_side then
+    require("engine.side_by_side").sort(plan, queue.drains.side_by_side, list)
+  end
   -- A short queue has skipped needs that come before its later drafts, so it is filled again once a move is held.
   local is_short = plan.held and queue.spare == 0 and not budget.is_half_spent(plan.budget)
   local held_before = is_short and plan.held.count
   for i = 1, #list do
-    if not admit(plan, queue, list[i]) then
+    if not run_for_need(plan, list[i].need, admit, plan, queue, list[i]) then
       return false
     elseif is_short and plan.held.count > held_before and slots.free(plan) > 0 then
       break

@@ -13,6 +13,7 @@ local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
 local report = require "engine.report"
 local search = require "engine.search"
+local side_by_side = require "engine.side_by_side"
 
 local drains = {}
 
@@ -21,6 +22,7 @@ local drains = {}
 ---@field position table<engine.Member, integer> in that list, for those whose turn has come
 ---@field awaited? table<engine.Member, engine.Wait> the members that will soon be able to take replicas
 ---@field is_waiting table<engine.Member, boolean> the drains that have reported a wait
+---@field side_by_side? engine.SideBySide set if several drains share the slots
 ---@field allows_fewer table<engine.Member, boolean> as far as it has been read
 
 local FAR <const> = 200            -- A drain with this many replicas to go needs no drafts beyond the free slots.
@@ -171,6 +173,9 @@ local function empty(plan, queue, m)
   end
   if m.is_trial then
     queue.lookahead = math.huge
+  elseif queue.drains.side_by_side then
+    -- A draft keeps the partition's other replicas from moving, so the drains share the lookahead.
+    queue.lookahead = needs.LOOKAHEAD // math.min(#queue.drains.members, 3)
   elseif m.replicas > queue.slots + FAR then
     queue.lookahead = 0
   else
@@ -216,15 +221,35 @@ local function drains_first(a, b)
   return x < y or x == y and a.index < b.index
 end
 
+---Reads a drain beside others. One that may go ahead of its turn gets a part of the queue for itself.
+---@type fun(plan: engine.Plan, queue: engine.Queue, state: engine.SideBySide, m: engine.Member, is_ahead: boolean)
+local function empty_beside_others(plan, queue, state, m, is_ahead)
+  local first = #queue.drafts + 1
+  local slots = queue.slots
+  if is_ahead then
+    queue.slots = #queue.drafts + state.slots
+  end
+  empty(plan, queue, m)
+  queue.slots = slots
+  side_by_side.review(plan, state, queue, m, first, is_ahead)
+end
+
 ---Drains get their targets in a fixed order. If they shared too few places among them, none might finish.
 ---@type engine.NeedSource
 function drains.list_needs(plan, queue)
   local record = assert(queue.drains)
   local allowance = budget.ALLOWANCE
   table.sort(record.members, drains_first)
+  local state = side_by_side.begin(plan, queue, record.members)
+  record.side_by_side = state
   for i, m in ipairs(record.members) do
     record.position[m] = i
-    empty(plan, queue, m)
+    if state then
+      local is_ahead = #queue.drafts >= queue.slots + queue.spare and side_by_side.may_go_ahead(state, m)
+      empty_beside_others(plan, queue, state, m, is_ahead)
+    else
+      empty(plan, queue, m)
+    end
     if plan.budget.work <= 0 and i < #record.members then -- A blocked drain must not use up the others' work.
       allowance = allowance // 2
       search.renew(plan)

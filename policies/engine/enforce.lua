@@ -104,7 +104,7 @@ local function list_needs(plan, queue, complaint)
     return list_needs_of(plan, p, complaint)[1]
   end
   for i, suspects in ipairs(list_suspects(plan, complaint.hook)) do
-    if plan.is_large and complaint.hook == "forbids" and require("engine.worklist").is_plenty(plan, #suspects) then
+    if complaint.hook == "forbids" and require("engine.worklist").is_plenty(plan, #suspects) then
       queue.lookahead = 0 -- As in a drain, only the last moves need to be levelled.
     end
     local function each(visit)

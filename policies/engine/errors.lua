@@ -2,7 +2,8 @@
 -- Limits an error in a hook of a pushed layout to the choice that the hook was asked about.
 --
 -- That change is not made, and nothing moves away because of the error. An error in `together` holds the partition, and
--- one in `applies` holds the topic. The core raises an alarm for the first error of a run.
+-- one in `applies` holds the topic. A repair ignores a `cost` that fails. The core raises an alarm for the
+-- first error of a run.
 
 local model = require "engine.model"
 

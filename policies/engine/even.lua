@@ -5,7 +5,7 @@
 local budget = require "engine.budget"
 local changes = require "engine.changes"
 local clock = require "engine.clock"
-local objections = require "engine.objections"
+local closed = require "engine.closed"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
 local search = require "engine.search"
@@ -35,7 +35,7 @@ local function try_pair(plan, measure, query)
   local to = query.to
   -- Nothing can move to a member that a rule has closed. But the rule is only the obstacle if a partition would
   -- otherwise move, so the search still looks for one until the goal has an obstacle to report.
-  query.seeks_obstacle = objections.to_member(plan, to) ~= nil
+  query.seeks_obstacle = closed.is_proven(plan, to)
   if query.seeks_obstacle and plan.outcome.obstacles[plan.goal.name] then
     return false, true
   end
@@ -161,9 +161,15 @@ local function remove_from_end(list, m)
   return 4 * count
 end
 
----Returns true if nothing can move in any slice.
----@type fun(plan: engine.Plan, pool: engine.Pool, measure: engine.Measure): boolean
-local function move_in_slice(plan, pool, measure)
+---Returns true if nothing can move in any slice. A receiver that a rule seems to have closed is only added to
+---`skipped`. With `is_last`, those are the only receivers.
+---@param plan engine.Plan
+---@param pool engine.Pool
+---@param measure engine.Measure
+---@param skipped table<engine.Member, boolean>
+---@param is_last boolean?
+---@return boolean
+local function move_in_slice(plan, pool, measure, skipped, is_last)
   local field = measure.field
   local scale = measure.scale
   local step = measure.tolerance and 0 or 1 -- A count is compared as it would be after the move.
@@ -194,7 +200,8 @@ local function move_in_slice(plan, pool, measure)
     rank[m] = i
     if not m.unreported then
       donors[#donors + 1] = m
-      if (m.responsive or measure.replicated == false) and (not plan.fills or plan.fills[m.id]) then
+      local may_receive = (m.responsive or measure.replicated == false) and (not plan.fills or plan.fills[m.id])
+      if may_receive and (skipped[m] or not is_last) then
         receivers[#receivers + 1] = m
       end
     end
@@ -211,7 +218,10 @@ local function move_in_slice(plan, pool, measure)
     local to = receivers[1]
     local work = account.work
     local position, examined, may_retry
-    if not is_site_settled[to.site] then
+    if not is_last and closed.guess(plan, donors[1], to) then
+      skipped[to] = true
+      examined = true
+    elseif not is_site_settled[to.site] then
       position, examined, may_retry = pull(plan, measure, donors, to)
     end
     if position then
@@ -251,7 +261,12 @@ end
 
 ---@type fun(plan: engine.Plan, pool: engine.Pool, measure: engine.Measure)
 function even.move(plan, pool, measure)
-  search.fill_slots(plan, function() return move_in_slice(plan, pool, measure) end)
+  local skipped = {}
+  search.fill_slots(plan, function() return move_in_slice(plan, pool, measure, skipped) end)
+  if next(skipped) and plan.slots.moving == 0 then
+    search.renew(plan)
+    search.fill_slots(plan, function() return move_in_slice(plan, pool, measure, skipped, true) end)
+  end
 end
 
 return even

@@ -3,8 +3,8 @@
 -- It does the same for leaderships. Every change narrows the gap between two members, so the search ends.
 
 local budget = require "engine.budget"
+local closed = require "engine.closed"
 local fleet = require "engine.fleet"
-local objections = require "engine.objections"
 local obstacles = require "engine.obstacles"
 local outcome = require "engine.outcome"
 local search = require "engine.search"
@@ -141,7 +141,7 @@ end
 ---Plans the exchange or move that narrows the gap between two members most. Returns nil, or else the obstacle.
 ---@type fun(plan: engine.Plan, measure: engine.SumMeasure, from: engine.Member, to: engine.Member): engine.Obstacle?
 local function narrow(plan, measure, from, to)
-  local closed_by = not plan.plans_transfers and objections.to_member(plan, to)
+  local closed_by = not plan.plans_transfers and closed.guess(plan, from, to)
   if closed_by then
     return closed_by
   end

@@ -8,11 +8,13 @@ local fleet = {}
 ---@field eligible engine.Member[]
 ---@field fleet_size integer the number of members, with those that a shortlist leaves out
 ---@field weighted boolean the weights differ
+---@field has_mixed_disks? boolean the effective weights follow the disks, and differ
 ---@field lacks_sites boolean some eligible members have no site, but most do
 ---@field are_workers? boolean see fleet.is_of_workers
 ---@field why_empty? string why no member is eligible
 
 fleet.REPORT_S = 75 -- brokers report at least every 60 s
+fleet.NEARLY_EQUAL = 1.1 -- Disks within this factor, such as 1 TB and 1 TiB, count as equal.
 
 local ZERO_WEIGHT = 1e-18 -- stands for 0, so that counts can be divided by it
 
@@ -30,9 +32,38 @@ function fleet.set_weights(eligible, weight_of)
   end
   for i, m in ipairs(eligible) do
     m.weight = uneven and raw[i] and raw[i] * count / sum or 1
+    m.effective_weight = m.weight
     m.has_zero_weight = uneven and raw[i] == ZERO_WEIGHT or nil
   end
   return uneven
+end
+
+---Returns true if the known capacities are not all nearly equal. By default, only current reports count.
+---@type fun(members: engine.Member[], capacity_of: (fun(m: engine.Member): number?)?): boolean
+function fleet.has_mixed_disks(members, capacity_of)
+  local least = math.huge
+  local most = 0.0
+  for i = 1, #members do
+    local capacity = members[i].capacity or capacity_of and capacity_of(members[i])
+    if capacity and capacity > 0 then
+      if capacity < least then
+        least = capacity
+      end
+      if capacity > most then
+        most = capacity
+      end
+    end
+  end
+  return most > least * fleet.NEARLY_EQUAL
+end
+
+---Returns true if the goal `load` fills the disks by their size, so that placement and leaders must follow them.
+---@type fun(plan: engine.Plan): boolean
+function fleet.may_follow_disks(plan)
+  if plan.weighted or not plan.balances_bytes then
+    return false
+  end
+  return plan.role ~= "place" or plan.cluster:engine_balances_bytes()
 end
 
 ---Returns the value of a member's tag, or else of its label.
@@ -63,6 +94,16 @@ function fleet.count(plan, members)
   return count
 end
 
+---Counts the replicas of all members, with the unreplicated partitions.
+---@type fun(plan: engine.Plan): integer
+function fleet.count_replicas(plan)
+  local count = 0
+  for _, m in ipairs(plan.members) do
+    count = count + m.singles + m.replicas
+  end
+  return count
+end
+
 ---Sets `members`, `eligible`, `fleet_size`, `weighted` and `lacks_sites` of the plan.
 ---@type fun(plan: engine.Plan, with_status: boolean?, shortlist: engine.Member[]?)
 function fleet.read(plan, with_status, shortlist)
@@ -75,6 +116,7 @@ function fleet.read(plan, with_status, shortlist)
     m.index = m.index or i
     m.site = site
     m.weight = 1
+    m.effective_weight = 1
     m.pool = m.tags[pool_tag] or ""
     if m.eligible then
       count = count + 1
@@ -117,10 +159,12 @@ function fleet.remove(list, item)
   end
 end
 
----Returns true if moving one unit of the counter `field` brings the two members closer together.
----@type fun(from: engine.Member, to: engine.Member, field: string): boolean
-function fleet.narrows(from, to, field)
-  return (to[field] + 1) / to.weight < from[field] / from.weight * (1 - 1e-12)
+---Returns true if moving one unit of the counter `field` brings the two members closer together. `scale` names what the
+---counter is divided by, and defaults to the weight.
+---@type fun(from: engine.Member, to: engine.Member, field: string, scale: string?): boolean
+function fleet.narrows(from, to, field, scale)
+  scale = scale or "weight"
+  return (to[field] + 1) / to[scale] < from[field] / from[scale] * (1 - 1e-12)
 end
 
 ---Returns the mean of a counter per unit of `scale`, which defaults to the weight.
@@ -138,7 +182,7 @@ end
 
 -- Searches breadth first for a member that can relieve `from`. `via` records the item that leads to each member.
 local function find_relief(held, from, field, via, share)
-  local queue, level = { from }, from[field] / from.weight * (1 - 1e-12)
+  local queue, level = { from }, from[field] / from.effective_weight * (1 - 1e-12)
   via[from] = true
   for _, member in ipairs(queue) do
     local items = held[member]
@@ -148,8 +192,8 @@ local function find_relief(held, from, field, via, share)
         local other = choices[k]
         if not via[other] then
           via[other], queue[#queue + 1] = items[i], other
-          if (other[field] + 1) / other.weight < level
-            and not (share and held[other] and #held[other] >= share * other.weight) then
+          if (other[field] + 1) / other.effective_weight < level
+            and not (share and held[other] and #held[other] >= share * other.effective_weight) then
             return other
           end
         end
@@ -159,14 +203,14 @@ local function find_relief(held, from, field, via, share)
 end
 
 ---Evens out the counter `field` by revising greedy choices, along chains where needed. Each item is already counted at
----its `member`. No member gets more than `share` items per unit of weight.
+---its `member`. No member gets more than `share` items per unit of effective weight.
 ---@type fun(items: { member: engine.Member, choices: engine.Member[] }[], field: string, share: number?)
 function fleet.level(items, field, share)
   local held, holders, via, least = {}, {}, {}, math.huge
   for i = 1, #items do
     local choices = items[i].choices
     for k = 1, #choices do
-      local level = (choices[k][field] + 1) / choices[k].weight
+      local level = (choices[k][field] + 1) / choices[k].effective_weight
       least = level < least and level or least
     end
   end
@@ -176,10 +220,13 @@ function fleet.level(items, field, share)
     if list then
       list[#list + 1] = items[i]
     else
-      held[m], holders[#holders + 1] = { items[i] }, m[field] / m.weight > least and m or nil
+      held[m] = { items[i] }
+      if m[field] / m.effective_weight > least then
+        holders[#holders + 1] = m
+      end
     end
   end
-  table.sort(holders, function(a, b) return a[field] / a.weight > b[field] / b.weight end)
+  table.sort(holders, function(a, b) return a[field] / a.effective_weight > b[field] / b.effective_weight end)
   for _, from in ipairs(holders) do
     local to = not via[from] and find_relief(held, from, field, via, share)
     while to do
@@ -190,7 +237,7 @@ function fleet.level(items, field, share)
         item.member, to = to, item.member
       end
       via = {}
-      to = from[field] / from.weight > least and find_relief(held, from, field, via, share)
+      to = from[field] / from.effective_weight > least and find_relief(held, from, field, via, share)
     end
   end
 end

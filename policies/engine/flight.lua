@@ -7,7 +7,6 @@ local changes = require "engine.changes"
 local model = require "engine.model"
 local objections = require "engine.objections"
 local slots = require "engine.slots"
-local survey = require "engine.survey"
 
 local flight = {}
 
@@ -177,7 +176,7 @@ end
 local function hand_over(plan, p)
   local best = require("engine.successor").choose(plan, p)
   if best and plan.slots.transfers > 0 and p.leader.responsive then
-    local is_evicted = plan.has_hooks and survey.is_large(plan) and objections.forbids_holder(plan, p, p.leader)
+    local is_evicted = plan.has_hooks and objections.forbids_holder(plan, p, p.leader)
     changes.hand_over(plan, p, best, ("the replica on %s has been replaced"):format(p.leader.id))
     if is_evicted then
       slots.refund_move(plan)
@@ -212,7 +211,7 @@ local function rank_removal(plan, p, r)
       rank = rank + 1e9
     end
   end
-  return rank + math.min(m.replicas / m.weight, 1e8)
+  return rank + math.min(m.replicas / m.effective_weight, 1e8)
 end
 
 ---@type fun(plan: engine.Plan, p: engine.Partition)

@@ -36,6 +36,7 @@ local goals = {}
 ---@field is_own? boolean it has hooks from a pushed layout
 ---@field own_forbids? function `forbids` as a pushed layout has written it
 ---@field has_hooks? boolean
+---@field is_too_slow? boolean the repairs of this pass no longer call its `cost`
 ---@field held_topics? table<string, string> by topic, the error of `applies`
 ---@field listed? engine.Sample[] the result of `suspects` in this decision
 ---@field forbids_holder? engine.ReplicaHook for a goal of 0.3.0, whose `forbids` concerns only targets
@@ -57,6 +58,7 @@ local goals = {}
 ---@field has_released_goals? boolean the policy passes goals of its own, as in 0.3.0
 ---@field is_detailed? boolean a goal needs the model even in a placement
 ---@field limits_disks? string|boolean the name of the goal that enforces max_disk
+---@field balances_bytes? boolean a goal fills the disks by their size
 ---@field returns_shards? boolean a goal returns shards to their former owners
 ---@field pending_returns? engine.Goal that goal, until it has run in this pass
 ---@field sums? engine.Sum[]
@@ -93,6 +95,9 @@ local function compile(plan, list)
     local kind = goal.balances
     if plan.is_pushed or not (kind or goal.spreads) then
       goal = require("engine.hooks").compile(plan, goal)
+    end
+    if kind == "load" and goal.metric == "bytes" and plan.options.metric == "bytes" then
+      plan.balances_bytes = true
     end
     if not kind then
       if goal.spreads and role ~= "elect" then
@@ -159,10 +164,13 @@ local function apply_order(plan, order)
   assert(options.check_order(order))
   local has_own = false
   local has_capacity = false
+  local has_load = false
   for _, entry in ipairs(order) do
     has_own = has_own or type(entry) == "table"
     has_capacity = has_capacity or entry == "capacity"
+    has_load = has_load or entry == "load"
   end
+  plan.balances_bytes = plan.balances_bytes and has_load
   if has_own then -- Only released policies have such goals.
     order = require("compat.goals").adapt(plan, order)
     plan.has_released_goals = true

@@ -16,7 +16,13 @@ local hooks = {}
 ---@field selective_goals engine.Goal[] the goals of a pushed layout that have `applies`
 ---@field errors? engine.Errors set for a pushed layout
 ---@field first_error? string
+---@field repair? engine.RepairSearch set while a repair looks for its target
 ---@field shortcuts? engine.Shortcuts owned by shortcuts.lua
+
+---A preference must not hold a repair back. A `cost` that fails for a repair, or takes more than a whole allowance for
+---one, does not decide its target.
+---@class engine.RepairSearch
+---@field spent table<engine.Goal, number> the instructions of each goal's `cost`
 
 local HOOK_WORK = 100 -- of a call, besides the instructions that the sandbox counts in a pushed layout
 local ITEMS_CHECKED = 100 -- of a list; checking all suspects of a large cluster would use up the budget
@@ -122,6 +128,29 @@ local function call_protected(plan, hook, ...)
   return result, has_failed
 end
 
+---Calls the `cost` of the goal `plan.called`. Once that has taken too long, no repair of this pass calls it again.
+---@type fun(plan: engine.Plan, hook: function, ...: any): any, boolean
+local function call_cost(plan, hook, ...)
+  local repair = plan.repair
+  if not repair then
+    return call_protected(plan, hook, ...)
+  end
+  local goal = plan.called --[[@as engine.Goal]]
+  if goal.is_too_slow then
+    return "it takes too long, so repairs go on without it", true
+  end
+  local before = repair.spent[goal] or 0
+  local spent, result, has_failed = plan.cluster:engine_try_layout(budget.ALLOWANCE - before, hook, plan.exposed, ...)
+  repair.spent[goal] = before + spent
+  if repair.spent[goal] < budget.ALLOWANCE then
+    charge(plan.budget, HOOK_WORK + spent)
+  else
+    goal.is_too_slow = true
+    budget.extend(plan.budget, before) -- The other repairs get that work back.
+  end
+  return result, has_failed
+end
+
 ---@type fun(plan: engine.Plan, hook: function)
 local function call_unprotected(plan, hook)
   charge(plan.budget, HOOK_WORK + plan.cluster:call_layout(hook, plan.exposed))
@@ -132,8 +161,12 @@ end
 local function choose_call(plan, name)
   if not plan.is_pushed then
     return call_built_in
+  elseif name == "prepare" then
+    return call_unprotected
+  elseif name == "cost" then
+    return call_cost
   end
-  return name == "prepare" and call_unprotected or call_protected
+  return call_protected
 end
 
 ---Calls `hook` through `run` while the replica on `from` is taken out of the partition and of the member's counters.
@@ -244,7 +277,12 @@ local function wrap(plan, goal, hook, name, how, check, neutral)
     end
     local member = name == "accepts" and b or a
     local present = name == "leader_cost" and p.leader or b
-    plan.errors.add(plan, goal, describe_error(name, p, member, result, expected), p, member, name)
+    local problem = describe_error(name, p, member, result, expected)
+    if name == "cost" and plan.repair then
+      plan.errors.add(plan, goal, problem, nil, nil, name)
+      return model.FAILED_COST
+    end
+    plan.errors.add(plan, goal, problem, p, member, name)
     return plan.errors.substitute(name, member == present)
   end
 end

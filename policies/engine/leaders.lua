@@ -38,6 +38,11 @@ local WIDE_WORK = 3 * budget.ALLOWANCE -- enough to look for a chain through a t
 
 local charge = budget.charge
 
+---@type fun(from: engine.Member, to: engine.Member): boolean
+local function narrows(from, to)
+  return fleet.narrows(from, to, "leads", "effective_weight")
+end
+
 ---@type engine.TransferCheck
 local function why_fixed(plan, p, to)
   return successor.why_fixed(p) or successor.objection(plan, p, to)
@@ -74,8 +79,8 @@ local function find_best_link(plan, state, m, to)
   local best
   for i = 1, #list do
     local from = list[i].leader
-    local level = from.leads / from.weight
-    if level > best_level and fleet.narrows(from, to, "leads") and find_partition(plan, state, list[i], m) then
+    local level = from.leads / from.effective_weight
+    if level > best_level and narrows(from, to) and find_partition(plan, state, list[i], m) then
       best = list[i]
       best_level = level
     end
@@ -133,7 +138,8 @@ end
 local function transfer_along(plan, state, step, to)
   local reason = ("%s leads %d, %s only %d"):format(step.member.id, step.member.leads, to.id, to.leads)
   local obstacle = slots.refuse_count(plan, step.length)
-  if obstacle and (plan.weighted or plan.intents[1]) then
+  local is_weighted = plan.weighted or plan.has_mixed_disks
+  if obstacle and (is_weighted or plan.intents[1]) then
     outcome.note(plan, obstacle, "%s", reason)
     return false
   end
@@ -158,15 +164,15 @@ local function find_share(plan, pool)
     end
   end
   charge(plan.budget, 20 * #plan.members)
-  return fleet.mean(members, "leads"), is_restarting
+  return fleet.mean(members, "leads", "effective_weight"), is_restarting
 end
 
----Where only moved partitions may change their leader, a large cluster's leaderships follow the replicas while those
----still move. Otherwise a new member would lead all of its first topics, and the other members would search every
+---Where only moved partitions may change their leader, the leaderships follow the replicas while those still
+---move. Otherwise a new member would lead all of its first topics, and the other members would search every
 ---partition for the few that have moved. Returns the leaderships that a member may have for each replica, or nil.
 ---@type fun(plan: engine.Plan, pool: engine.Pool): number?
 local function find_pace(plan, pool)
-  if plan.keeps_unmoved and plan.is_large and plan.slots.moving > 0 then
+  if plan.keeps_unmoved and plan.slots.moving > 0 then
     return fleet.mean(pool, "leads") / math.max(fleet.mean(pool, "replicas"), 1)
   end
   return nil
@@ -181,13 +187,13 @@ local function find_extremes(plan, pool, is_stuck, pace)
   end
   local size = #pool
   local from = pool[1]
-  local most = from.leads / from.weight
+  local most = from.leads / from.effective_weight
   local least = math.huge
   local to
   for i = start, start + size - 1 do
     local m = pool[i % size + 1]
     local leads = m.leads
-    local weight = m.weight
+    local weight = m.effective_weight
     if leads / weight > most then
       from = m
       most = leads / weight
@@ -222,12 +228,12 @@ local function even_out(plan, state, pool)
   local pace = find_pace(plan, pool)
   while search.is_open(plan) do
     local from, to = find_extremes(plan, pool, is_stuck, pace)
-    if not to or not fleet.narrows(from, to, "leads") then
+    if not to or not narrows(from, to) then
       break
-    elseif is_restarting and (to.leads + 1) / to.weight > share then
+    elseif is_restarting and (to.leads + 1) / to.effective_weight > share then
       outcome.wait(plan, "restarting_member")
       break
-    elseif pace and (to.leads + 1) / to.weight > share then
+    elseif pace and (to.leads + 1) / to.effective_weight > share then
       break
     end
     local chain, seen = find_chain(plan, state, to)
@@ -236,7 +242,7 @@ local function even_out(plan, state, pool)
       chain, seen = find_chain(plan, state, to)
     end
     is_even = false
-    if chain and plan.is_large and plan.has_hooks and is_premature(plan, chain) then
+    if chain and plan.has_hooks and is_premature(plan, chain) then
       is_stuck[to] = true
     elseif not (chain and transfer_along(plan, state, chain, to)) then
       for _, m in ipairs(pool) do
@@ -325,17 +331,15 @@ local function balance_leaders(plan)
     return
   end
   local state = { obstacle_of = {} }
-  local slices = plan.slices
-  if plan.is_large then
-    survey.divide(plan, math.max(slices, count_thin_slices(plan)))
+  local awaits_report = fleet.may_follow_disks(plan) and require("engine.disk_weights").guess_missing(plan)
+  survey.with_thin_slices(plan, count_thin_slices(plan), function()
+    for pool in search.rotate(plan, plan.pools) do
+      search.fill_slots(plan, function() return even_out(plan, state, pool) end)
+    end
+  end)
+  if not awaits_report then
+    spread_topics(plan)
   end
-  for pool in search.rotate(plan, plan.pools) do
-    search.fill_slots(plan, function() return even_out(plan, state, pool) end)
-  end
-  if plan.slices ~= slices then
-    survey.divide(plan, slices)
-  end
-  spread_topics(plan)
 end
 
 ---@type fun(plan: engine.Plan, goal: engine.Goal)

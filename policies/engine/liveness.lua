@@ -34,13 +34,23 @@ local function add_labels_to_tags(member)
   end
 end
 
-local function bind(combine, rules, defaults, params)
+---Gives the member the counts that it has in a goal.
+---@type fun(cluster: table, member: table)
+local function add_counts(cluster, member)
+  local counts = cluster:counts(member.id)
+  member.singles = counts.owned + counts.coming - counts.leaving - counts.leads
+  member.replicas = counts.replicas
+  member.leads = counts.leads
+end
+
+local function bind(combine, rules, defaults, params, policy)
   return function(cluster, member, evidence, enter)
     add_labels_to_tags(member)
+    add_counts(cluster, member)
     legacy.name_measure(cluster, evidence.set_aside)
     return combine(rules,
       { cluster = cluster, member = member, evidence = evidence, params = params, defaults = defaults(cluster),
-        enter = enter })
+        enter = enter, policy = policy })
   end
 end
 
@@ -66,9 +76,10 @@ function liveness.open(policy)
   end
   if source then
     parts.rules = source.rules
-    parts.decide = bind(verdicts.on_suspect, source.rules, source.defaults, params)
+    local ruled = source == policy and policy or nil
+    parts.decide = bind(verdicts.on_suspect, source.rules, source.defaults, params, ruled)
     if has_hook(source.rules, "decide_dead") then
-      parts.decide_dead = bind(verdicts.on_dead, source.rules, source.defaults, params)
+      parts.decide_dead = bind(verdicts.on_dead, source.rules, source.defaults, params, ruled)
     end
   end
   return parts

@@ -11,6 +11,7 @@ local budget = require "engine.budget"
 local changes = require "engine.changes"
 local clock = require "engine.clock"
 local even = require "engine.even"
+local fleet = require "engine.fleet"
 local model = require "engine.model"
 local noise = require "engine.noise"
 local objections = require "engine.objections"
@@ -23,7 +24,6 @@ local sums = require "engine.sums"
 
 local load = {}
 
-local ACTIVE_S = 30   -- A policy keeps no state, so a move this recent stands for "balancing has started".
 local CANDIDATES = 48 -- partitions of each member to combine for a further metric; a third of that in a large cluster
 -- While the fleet is balancing, a noisy partition moves from this fraction of the least load that helps. One that was
 -- just too tiny would otherwise end the rest as soon as its average drifts up.
@@ -81,10 +81,7 @@ local function pick_medium(plan, measure, query, least, most)
     return nil
   end
   local summary = measure.summary
-  local mean = summary.mean
-  if from.site == to.site then
-    mean = summary.site_means[to.site] or mean
-  end
+  local mean = sums.find_local_mean(summary, from, to)
   local surplus = math.max(from.load - mean * from.size, 0) + summary.tolerance / 8 * from.size
   local range = pick.new_range(math.max(least, LIGHT * plan.survey.mean), math.min(most, surplus))
   if range.least >= range.most then
@@ -122,7 +119,7 @@ local function pick_by_load(plan, measure, query, margin)
   elseif measure.spare and from.lightest > measure.spare(from, to) then
     return nil
   end
-  if plan.is_large and not measure.is_secondary then
+  if not measure.is_secondary then
     local p = pick_medium(plan, measure, query, least, most)
     if p or query.gave_up then
       return p
@@ -140,7 +137,7 @@ local function pick_by_load(plan, measure, query, margin)
     return fits and (value_of(p) >= least or measure.is_noisy(p))
   end
   local p = pick.by_topic(plan, query)
-  if plan.is_large and not p and query.obstacle == obstacles.IN_FLIGHT then
+  if not p and query.obstacle == obstacles.IN_FLIGHT then
     plan.pool_of[to.pool].is_load_waiting = true
   end
   if not (any_fits or query.gave_up or query.is_repeated) and plan.budget.work > 0 then
@@ -212,13 +209,13 @@ end
 
 ---@type fun(plan: engine.Plan, sum: engine.Sum): boolean
 local function is_balancing(plan, sum)
-  return plan.slots.moving > 0 or clock.is_recent(plan, plan.survey.moved_at, ACTIVE_S) or sum.is_unfinished == true
+  return plan.slots.moving > 0 or clock.has_just_moved(plan, plan.survey) or sum.is_unfinished == true
 end
 
 ---Only the loads of workers can be in doubt.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member, least_gap: number): boolean
 local function has_doubt(plan, sum, from, to, least_gap)
-  if not require("engine.fleet").is_of_workers(plan) then
+  if not fleet.is_of_workers(plan) then
     return false
   end
   sum.doubts = sum.doubts or require("engine.doubts").new(plan, sum)
@@ -405,15 +402,6 @@ local function shares_leader_load(m)
   return m.responsive and m.replicas > 0 and not (m.has_zero_weight or m.standby or m.demoted)
 end
 
----@type fun(plan: engine.Plan): integer
-local function count_replicas(plan)
-  local count = 0
-  for _, m in ipairs(plan.members) do
-    count = count + m.singles + m.replicas
-  end
-  return count
-end
-
 ---Members lead their share of a reported number, by transfers alone.
 ---@type fun(plan: engine.Plan, goal: engine.Goal)
 function load.leader_load(plan, goal)
@@ -427,7 +415,7 @@ function load.leader_load(plan, goal)
   -- The cost is the member's load as the partition's leader, so a later goal moves load only downhill. Outside the
   -- goals' own planning, as in a failover, speed matters more than the sums of a large cluster.
   function goal.leader_cost(_, p, m)
-    replicas = replicas or count_replicas(plan)
+    replicas = replicas or fleet.count_replicas(plan)
     local rate = (plan.goal or replicas <= sums.QUICK) and sum.value(p) or 0
     if rate <= 0 then
       return 0

@@ -1,7 +1,8 @@
 --!veena 2
 -- In a trial, warns about a hook that writes a field of the engine. Such a write silently changes what all other goals
 -- see. Comparing the fields is slow, so only the first calls of each hook are checked.
--- It also warns about an `accepts` that returns nil, which rejects the move although its author rarely means that.
+-- It also warns about an `accepts` that returns nil, which rejects the move although its author rarely means that, and
+-- about a `forbids` that is slow because of its spelling.
 
 local misuse = {}
 
@@ -76,6 +77,23 @@ function misuse.watch(call, goal, hook_name)
     end
     return result, has_failed
   end
+end
+
+local REWRITES = {
+  [""] = "builds a table or assigns to one; create the table outside the hook, and only read it inside",
+  pairs = "calls pairs; loop over a list with ipairs, or look the value up in a table",
+  tostring = "calls tostring; compare the value itself, or join strings with ..",
+}
+
+---`refused` is the library function that keeps the hook from getting a shortcut, or "" for an assignment.
+---@type fun(goal: engine.Goal, refused: string, place: string)
+function misuse.warn_of_spelling(goal, refused, place)
+  if place:find("^rules%.") or refused == "error" or refused == "assert" then
+    return -- A built-in rule cannot be rewritten, and an error is reported as such.
+  end
+  local rewrite = REWRITES[refused] or ("calls %s; call that outside the hook, or in `prepare`"):format(refused)
+  veena.warn(("the goal %s makes planning several times slower on this cluster, because forbids (%s) %s")
+    :format(goal.name, place, rewrite), { code = "slow_rule", goal = goal.name })
 end
 
 return misuse

@@ -52,6 +52,7 @@ local model = {}
 ---@field load number
 
 model.FAILED_COST = 1e300 -- stands in for the result of a hook that has failed; see errors.lua
+model.SKEW = 2 -- The survey may report a member that has this much more than its share of a topic.
 
 local READ_WORK <const> = 500
 local DEAD_S <const> = 120 -- how long a move waits for a dead source or target
@@ -411,8 +412,8 @@ function model.compare(plan, hook, p, a, b, from)
     local cost = goals[i][hook]
     local x = cost(plan, p, a, from)
     local y = b and cost(plan, p, b, from) or 0
-    -- A partition needs a leader, so a goal that fails for either replica does not decide between the two.
-    if x ~= y and not (is_for_leader and (x == model.FAILED_COST or y == model.FAILED_COST)) then
+    -- A partition needs a leader and its repair, so a goal that fails for either member does not decide between them.
+    if x ~= y and not ((is_for_leader or plan.repair) and (x == model.FAILED_COST or y == model.FAILED_COST)) then
       return x - y
     end
   end

@@ -221,20 +221,6 @@ function objections.forbids_holder(plan, p, m)
   return false
 end
 
----Returns the rule that keeps every replica off the member, if that is known. A member that a rule has emptied stays
----the emptiest one, and each pass would otherwise use up its work in the search for something to give it.
----@type fun(plan: engine.Plan, to: engine.Member): engine.Obstacle?
-function objections.to_member(plan, to)
-  if plan.shortcuts and plan.is_large then
-    for _, goal in ipairs(plan.rules) do
-      if goal.own_forbids and require("engine.shortcuts").forbids_all(plan, goal, to) then
-        return obstacles.of_goal(goal.name)
-      end
-    end
-  end
-  return nil
-end
-
 ---Returns true if a need that has found no target can waive one more check, and does so.
 ---@type fun(need: engine.Need): boolean
 function objections.waive_next(need)

@@ -173,7 +173,7 @@ local function group_by_gap(plan, holdings, query)
   local replicated = query.replicated
   local least_gap = query.least_gap or -math.huge
   local is_ordered = not query.looks
-  local has_range = query.range and plan.is_large
+  local has_range = query.range ~= nil
   local by_gap = {}
   local gaps = {}
   if has_range then

@@ -21,6 +21,7 @@ local REVISED, REVISED_SITES = 16, 4    -- the last partitions to reconsider, an
 ---@field by_number boolean partition p goes to member p mod n
 ---@field is_small boolean see queues.is_small
 ---@field target_count integer
+---@field shares? table<engine.Member, number> with mixed disks, the replicas of the topic that each should get
 ---@field has_last_resorts? boolean
 ---@field former_owners? table<integer, string> by partition number
 ---@field parents? table<string, engine.Member> the members by id, for finding the owners of a parent
@@ -290,8 +291,13 @@ end
 
 local function leads_less(a, b)
   local x, y = a.led or 0, b.led or 0
+  if a.weight == b.weight and a.effective_weight ~= b.effective_weight then
+    -- Mixed disks share each topic. By the totals alone, a small one could lead all its replicas of it.
+    x = (x + 1) / a.effective_weight
+    y = (y + 1) / b.effective_weight
+  end
   if x == y or a.weight ~= b.weight then
-    x, y = (a.leads + 1) / a.weight, (b.leads + 1) / b.weight
+    x, y = (a.leads + 1) / a.effective_weight, (b.leads + 1) / b.effective_weight
   end
   return x < y or x == y and a.index < b.index
 end
@@ -308,8 +314,8 @@ local function substitute(plan, q, p)
     local queue = q.by_site[m.site or false]
     local head = queue[queue.head]
     local peer = head and q.members[queue[queues.last_due(queue, head)] & INDEX]
-    if peer and peer.leads < m.leads and (peer.placed or 0) == m.placed - 1 and peer.weight == m.weight
-      and peer.replicas == m.replicas - 1 and leads_less(peer, best) then
+    if peer and peer.leads < m.leads and (peer.placed or 0) == m.placed - 1 and peer.replicas == m.replicas - 1
+      and peer.effective_weight == m.effective_weight and leads_less(peer, best) then
       best, from = peer, m
     end
   end
@@ -364,7 +370,7 @@ local function revise(plan, q, placed)
       for j = 1, #p.members do
         local from = p.members[j]
         is_done = is_done or from.placed >= (to.placed or 0) and from ~= p.member and fleet.narrows(from, to, p.counter)
-          and try_replacing(plan, q, p, from, to)
+          and (not plan.shares or from.effective_weight == to.effective_weight) and try_replacing(plan, q, p, from, to)
           and (p.choices == p.members or not p.choices or fleet.remove(p.choices, from) or true)
       end
       if is_done or plan.budget.work <= 0 then
@@ -562,9 +568,13 @@ local function assign(plan, partitions, targets)
   if topic.stateless and plan.returns_shards and not plan.by_number then
     prefer_former_owners(plan, topic, partitions)
   end
+  if not plan.by_number and fleet.has_mixed_disks(targets) and fleet.may_follow_disks(plan) then
+    plan.shares = require("engine.disk_weights").share_topic(targets, size, copies)
+  end
   local q = queues.new(plan, targets, size * copies, targets[(partitions[1] or 0) % #targets + 1])
   local owners, fewest = not (plan.is_small or plan.rules[1] or plan.by_id or plan.weighted or plan.by_number
-    or topic.parent or plan.has_last_resorts or plan.former_owners) and deal(q, partitions) or nil, copies
+    or plan.shares or topic.parent or plan.has_last_resorts or plan.former_owners) and deal(q, partitions) or nil,
+    copies
   if not owners then
     owners, fewest = list_owners(take_turns(plan, q, topic, partitions, targets, pool), copies)
   end

@@ -51,6 +51,7 @@ local planner = {}
 ---@field is_pressing? boolean repairs and drains run although no slot is free
 ---@field depends_on_time? boolean a timer is running, or the seed was used; owned by clock.lua
 ---@field shortcuts_settled? boolean the worklist may start the shortcuts for the items that were settled
+---@field closed_by? table<engine.Member, engine.Goal|false> set if a pushed layout has `forbids`; see closed.lua
 ---@field is_over? boolean the remaining steps do nothing
 
 ---The step that is running.
@@ -198,10 +199,8 @@ local function choose_shortcuts(plan)
   if not has_rule then
     return
   end
-  local replicas = 0
-  for _, m in ipairs(plan.members) do
-    replicas = replicas + m.singles + m.replicas
-  end
+  plan.closed_by = {}
+  local replicas = fleet.count_replicas(plan)
   if replicas > planner.FEW_REPLICAS then
     require("engine.shortcuts").start(plan)
   elseif replicas > planner.FEW_REPLICAS / 10 then
@@ -220,6 +219,9 @@ function planner.begin(cluster, params, extra)
   local is_enabled = plan.slots.moves > 0
   if plan.is_pushed then
     choose_shortcuts(plan)
+  end
+  if fleet.may_follow_disks(plan) then
+    require("engine.disk_weights").read(plan)
   end
   disks.read(plan)
   flight.review_moves(plan)
@@ -260,15 +262,33 @@ local function has_concluded(plan, goal)
   elseif goal.has_hooks and has_searched_long(plan) then
     return true
   end
-  return plan.load_limit ~= nil and not plan.plans_transfers
+  return (plan.load_limit ~= nil or plan.has_mixed_disks == true) and not plan.plans_transfers
 end
 
----A goal that may have more to do would change the counts that later goals plan on. And rules read every partition of a
----large cluster, which must not cost a repair its budget.
+---@type fun(plan: engine.Plan): boolean
+local function has_repair_beside_own_cost(plan)
+  local has_own_cost = false
+  for _, goal in ipairs(plan.costs) do
+    has_own_cost = has_own_cost or goal.is_own == true
+  end
+  for _, intent in ipairs(has_own_cost and plan.intents or {}) do
+    if intent.cause == "repair" then
+      return true
+    end
+  end
+  return false
+end
+
+---A goal that may have more to do would change the counts that later goals plan on. And a hook that exhausts the budget
+---in a later step would take the repairs with it, as rules can on a large cluster, and a slow `cost` on any.
 ---@type fun(plan: engine.Plan, goal: engine.Goal): boolean?
 local function must_end_pass(plan, goal)
-  local is_repair_step = goal == plan.goals[1]
-  return budget.is_half_spent(plan.budget) or is_repair_step and plan.is_large and (plan.has_hooks or plan.is_detailed)
+  if budget.is_half_spent(plan.budget) then
+    return true
+  elseif goal ~= plan.goals[1] then
+    return false
+  end
+  return plan.is_large and (plan.has_hooks or plan.is_detailed) or has_repair_beside_own_cost(plan)
 end
 
 ---@type fun(plan: engine.Plan, goal: engine.Goal, cause: engine.Cause, is_transfers: boolean?): boolean?

@@ -29,15 +29,34 @@ function queues.is_small(partitions, copies)
   return copies > 1 and partitions <= 16
 end
 
+---With mixed disks, every member first gets the whole part of its share, and all advance at the same pace. The
+---fractions then have one round together, in which the counts decide. That keeps their rounding from adding up.
+---@type fun(placed: integer, share: number?): integer
+local function find_round_by_share(placed, share)
+  if not share or share <= 0 then
+    return placed
+  end
+  local steps = ROUND_MAX >> 4 -- for one share
+  if placed + 1 <= share + 1e-9 then
+    return math.ceil((placed + 1) / share * steps - 1e-6)
+  elseif placed < share - 1e-9 then
+    return steps + 1
+  end
+  return steps + 2 + math.floor(math.min(placed / share - 1 + 1e-9, ROUND_MAX) * steps)
+end
+
 ---Returns the function that computes a member's key. With weights, a round gives each member its share of the topic.
 ---@type fun(plan: table, targets: engine.Member[], total: integer, first: integer): fun(m: engine.Member): integer
 function queues.new_key(plan, targets, total, first)
   local size, order, weight, most, copies = plan.fleet_size, plan.is_small and -1 or 1, 0, 1, plan.copies
   local counter = copies > 1 and "replicas" or "singles"
-  for _, m in ipairs(plan.weighted and targets or {}) do
-    weight, most = weight + m.weight, math.max(most, m.has_zero_weight and 0 or (m[counter] + total + 1) / m.weight)
+  local shares = plan.shares
+  local is_weighted = plan.weighted or shares
+  for _, m in ipairs(is_weighted and targets or {}) do
+    weight = weight + m.weight
+    most = math.max(most, m.has_zero_weight and 0 or (m[counter] + total + 1) / m.effective_weight)
   end
-  local scale = plan.weighted and LOAD_MAX / most
+  local scale = is_weighted and LOAD_MAX / most
   return function(m)
     local count, round, key = m[counter], m.placed, m.index
     if copies == 1 then
@@ -46,9 +65,13 @@ function queues.new_key(plan, targets, total, first)
       key = ((m.leads - count // copies) * order + 128 & 255) << 20 | key * count * 0x9e3779b97f4a7c15 >> 59 << 15 | key
     end
     if scale then
-      local share = total * m.weight / weight
-      round = m.has_zero_weight and ROUND_MAX or round and share > 1 and round // (math.ceil(share) + 1) or round
-      count = math.min(LOAD_MAX, (count + 1) / m.weight * scale) // 1 | 0
+      if shares then
+        round = find_round_by_share(round or 0, shares[m])
+      else
+        local share = total * m.weight / weight
+        round = m.has_zero_weight and ROUND_MAX or round and share > 1 and round // (math.ceil(share) + 1) or round
+      end
+      count = math.min(LOAD_MAX, (count + 1) / m.effective_weight * scale) // 1 | 0
     end
     if round then
       key = key | (round < ROUND_MAX and round or ROUND_MAX) << 50

@@ -9,7 +9,7 @@ local rule_calls = {}
 
 ---@class engine.RulePlan
 ---@field cluster table
----@field now integer `os.date` refuses a fraction, which a server's clock has and a spec's does not
+---@field now integer
 ---@field params table<string, any>
 ---@field moves engine.RuleMove[] those in flight, and those that this pass has started
 ---@field transfers engine.RuleMove[] those that this pass has started
@@ -31,6 +31,7 @@ local rule_calls = {}
 ---@field set engine.RuleSet
 ---@field shown engine.RulePlan
 ---@field members table<engine.Member, table> the copies that have been made
+---@field is_too_slow table<engine.Rule, boolean> the repairs of this pass no longer call its `urgency`
 ---@field partition_of table<engine.RuleMove, engine.Partition> for those in `shown.moves`
 
 ---A rule's answer that a move must wait.
@@ -38,14 +39,13 @@ local rule_calls = {}
 ---@field rule string
 ---@field reason? string the rule's own words, or its error
 
-local CALL_WORK = 200
 local MEMBER_WORK = 600
 
 ---@type fun(plan: engine.Plan, set: engine.RuleSet): engine.RuleCalls
 function rule_calls.new(plan, set)
   local shown = { cluster = plan.cluster, now = math.floor(plan.now), params = set.params, moves = {},
     transfers = {} }
-  return { set = set, shown = shown, members = {}, partition_of = {} }
+  return { set = set, shown = shown, members = {}, partition_of = {}, is_too_slow = {} }
 end
 
 ---@type fun(map: table?): table
@@ -57,7 +57,7 @@ local function copy(map)
   return result
 end
 
----As in a goal, a label stands in for a missing tag, and `stats` is never nil.
+---As in a goal, a label stands in for a missing tag, `stats` is never nil, and the counts include the moves so far.
 ---@type fun(plan: engine.Plan, m: engine.Member?): table?
 local function show_member(plan, m)
   if not m then
@@ -76,7 +76,11 @@ local function show_member(plan, m)
     members[m] = record
     budget.charge(plan.budget, MEMBER_WORK)
   end
-  return members[m]
+  local shown = members[m]
+  shown.singles = m.singles
+  shown.replicas = m.replicas
+  shown.leads = m.leads
+  return shown
 end
 
 ---@type fun(plan: engine.Plan, move: engine.Move|engine.Need, cause: string, goal: string?): engine.RuleMove
@@ -149,8 +153,15 @@ end
 ---Returns the hook's two results. If it fails, this returns nil and the message.
 ---@type fun(plan: engine.Plan, rule: engine.Rule, hook: string, move: engine.RuleMove, expected: string): any, any
 local function call(plan, rule, hook, move, expected)
-  local spent, result, has_failed, reason = plan.cluster:try_rule(rule[hook], plan.rule_calls.shown, move)
-  budget.charge(plan.budget, CALL_WORK + spent)
+  local calls = plan.rule_calls --[[@as engine.RuleCalls]]
+  local spent, result, has_failed, reason
+  if hook == "urgency" and move.cause == "repair" then
+    spent, result, has_failed = plan.cluster:engine_try_rule(budget.RESERVE, rule[hook], calls.shown, move)
+    calls.is_too_slow[rule] = spent >= budget.RESERVE
+  else
+    spent, result, has_failed, reason = plan.cluster:try_rule(rule[hook], calls.shown, move)
+  end
+  budget.charge(plan.budget, budget.CALL_WORK + spent)
   if has_failed then
     return nil, report_error(plan, rule, hook, move, tostring(result))
   elseif type(result) ~= expected or result ~= result then
@@ -214,7 +225,10 @@ function rule_calls.rank(plan, need, goal)
   local urgencies = {}
   local refusal
   for i, rule in ipairs(plan.rule_calls.set.urgency[cause] or {}) do
-    local urgency, message = call(plan, rule, "urgency", move, "number")
+    local urgency, message
+    if not (cause == "repair" and plan.rule_calls.is_too_slow[rule]) then
+      urgency, message = call(plan, rule, "urgency", move, "number")
+    end
     urgencies[i] = urgency or -math.huge
     if not urgency and cause ~= "repair" and not is_handing_over(plan, need.from) then
       refusal = { rule = rule.name, reason = message }

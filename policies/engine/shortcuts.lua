@@ -30,6 +30,8 @@ local shortcuts = {}
 ---@field is_current boolean no code of the layout has run since `reached` was checked
 ---@field is_useless boolean its variables are too large, or hold the engine's objects
 ---@field reads_partitions? boolean it has read more about a replica than the stand-ins have
+---@field refused? string in a trial, the library function for which a call was refused, or "" for an assignment
+---@field refused_at? string
 ---@field all engine.Scope
 ---@field by_labels table<string, engine.Scope>
 ---@field of_labels table<table, engine.Scope> the same by the topics' own tables, of which the hook can reach none
@@ -54,10 +56,8 @@ local shortcuts = {}
 
 local UNKNOWN = "unknown"
 local ANYONE = {} -- the member in a question about all members
-local TRIAL_WORK = 200 -- besides the instructions that the sandbox counts
 local TOPIC_WORK = 200
 local LOOKUP_WORK = 80
-local CALL_WORK = 200 -- what a known answer saves
 local CREDIT = 100000 -- the work that the answers for single replicas may cost beyond what they save
 
 local charge = budget.charge
@@ -81,7 +81,7 @@ local function new_kind(...)
 end
 
 local SEALED = new_kind()
-local PLAN = new_kind("options", "now")
+local PLAN = new_kind("params", "options", "now")
 local LABELS = new_kind("labels")
 local TOPIC = new_kind("topic", "labels")
 -- No step of a pass changes these.
@@ -147,7 +147,8 @@ local function read_memo(plan, goal)
     return memo
   end
   local exposed = plan.exposed
-  local spent, reached = plan.cluster:reachable(memo and memo.reached, goal.own_forbids, exposed.options, exposed.now)
+  local spent, reached = plan.cluster:reachable(memo and memo.reached, goal.own_forbids, exposed.options,
+    exposed.params, exposed.now)
   charge(plan.budget, LOOKUP_WORK + spent)
   if not (memo and reached == memo.reached) then
     memo = { hook = goal.own_forbids, reached = reached, is_current = true, all = new_scope(plan, SEALED, {}),
@@ -167,9 +168,11 @@ end
 ---@type fun(plan: engine.Plan, memo: engine.Memo, scope: engine.Scope, stand_in: table, from: table?): engine.Answer
 local function call_with_stand_ins(plan, memo, scope, stand_in, from)
   local spent, has_returned, result = plan.cluster:try_read_only(memo.hook, memo.plan, scope.p, stand_in, from)
-  charge(plan.budget, TRIAL_WORK + spent)
+  charge(plan.budget, budget.CALL_WORK + spent)
   if has_returned and type(result) ~= "number" then -- A number is an error, which a real call must report.
     return not not result
+  elseif plan.is_trial and not (has_returned or memo.refused_at) then
+    memo.refused, memo.refused_at = plan.cluster:engine_refusal()
   end
   return UNKNOWN
 end
@@ -340,6 +343,9 @@ function shortcuts.list_forbidden(plan, goal, item)
       end
       if answer == UNKNOWN then
         memo.reads_partitions = true
+        if memo.refused_at and not plan.shortcuts_settled then
+          require("engine.misuse").warn_of_spelling(goal, memo.refused, memo.refused_at)
+        end
         return nil
       elseif answer then
         numbers[#numbers + 1] = replicas[i]
@@ -443,7 +449,7 @@ local function wrap_forbids(plan, goal)
     if answer == UNKNOWN then
       return call_hook(plan, p, m, from)
     end
-    credit = credit + CALL_WORK
+    credit = credit + budget.CALL_WORK -- A known answer saves a call.
     return answer
   end
 end

@@ -2,6 +2,7 @@
 -- Reads only those members of a large fleet whose turn can come in a new topic. The placement is the same as with all
 -- members, which spec/shortlist_spec.lua checks.
 
+local fleet = require "engine.fleet"
 local queues = require "engine.queues"
 
 local LARGE_FLEET = 64
@@ -31,6 +32,7 @@ return function(plan, topic, is_exposed, revisions)
     key = queues.new_key({ copies = copies, is_small = is_small, fleet_size = overview.members }, {}, 0, 1),
     site_tag = plan.options.site_tag,
     max_disk = plan.options.max_disk,
+    engine_disk_ratio = plan.balances_bytes and fleet.NEARLY_EQUAL or nil, -- Mixed disks act like weights.
     copies = copies,
     head = size + revisions + 1, -- A placement also looks at the member after its last choice.
     tail = copies > 1 and (is_small and size or 0) + 1 or 0, -- The last of equal members can be substituted as leaders.

@@ -212,7 +212,7 @@ function slots.take_transfer(plan)
   end
 end
 
----Gives back the move slot of a handover. A rule that empties a large member would otherwise be slower than a drain,
+---Gives back the move slot of a handover. A rule that empties a member would otherwise be slower than a drain,
 ---whose leaderships the core transfers without a slot.
 ---@type fun(plan: engine.Plan)
 function slots.refund_move(plan)

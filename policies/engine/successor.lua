@@ -64,7 +64,10 @@ local function is_better_leader(plan, p, m, best)
     return true
   end
   local order = model.compare(plan, "leader_cost", p, m, best)
-  return order < 0 or order == 0 and (m.leads + 1) / m.weight < (best.leads + 1) / best.weight
+  if order ~= 0 then
+    return order < 0
+  end
+  return (m.leads + 1) / m.effective_weight < (best.leads + 1) / best.effective_weight
 end
 
 ---Returns the best successor of a live leader: an eligible member with an in-sync replica, of the oldest

@@ -27,9 +27,9 @@ local sums = {}
 ---@field site_means table<any, number> empty unless the sites are too far apart to be evened out
 
 sums.QUICK = 30000 -- replicas that can be read while a client or an election waits
+sums.WINDOW = 40   -- reports that a full average covers
 
 local AVERAGED = 20 -- reports after which the average of a rate is steady
-local WINDOW = 40   -- reports that a full average covers
 local SAMPLED = 6   -- reports before which nothing shows how noisy a worker is
 local SETTLED = 60  -- reports after which the averages of bursty shards no longer get steadier
 local REPORT_S = 60 -- the longest time between two reports
@@ -74,13 +74,9 @@ function sums.check_name(plan, parameter, metric)
   end
 end
 
----Returns the number of reports in the oldest averages, or 0 if there are none or must be `enough` by now.
----@type fun(plan: engine.Plan, metric: string, enough: integer): number
-local function count_reports(plan, metric, enough)
-  local is_new_leader = clock.is_new_leader(plan, REPORT_S * enough)
-  if metric == "bytes" or not (is_new_leader or fleet.is_of_workers(plan)) then
-    return 0
-  end
+---Returns the number of reports in the oldest averages.
+---@type fun(plan: engine.Plan): number
+function sums.count_reports(plan)
   local reports = 0.0
   for _, m in ipairs(plan.eligible) do
     if m.ledger then
@@ -90,12 +86,22 @@ local function count_reports(plan, metric, enough)
   return reports
 end
 
+---The same, but 0 if the metric has no averages, or if they must have `enough` reports by now.
+---@type fun(plan: engine.Plan, metric: string, enough: integer): number
+local function count_young_reports(plan, metric, enough)
+  local is_new_leader = clock.is_new_leader(plan, REPORT_S * enough)
+  if metric == "bytes" or not (is_new_leader or fleet.is_of_workers(plan)) then
+    return 0
+  end
+  return sums.count_reports(plan)
+end
+
 ---Returns true if balancing has begun while the averages were young, and they are steady now. It had to stop at a wider
 ---tolerance, which can leave the fleet just below the real one, where noise would start it again at any time.
 ---@type fun(plan: engine.Plan, metric: string): boolean
 function sums.is_unfinished(plan, metric)
-  local reports = count_reports(plan, metric, WINDOW)
-  if reports < AVERAGED or reports >= WINDOW then
+  local reports = count_young_reports(plan, metric, sums.WINDOW)
+  if reports < AVERAGED or reports >= sums.WINDOW then
     return false
   end
   return clock.now(plan) - plan.survey.moved_at < math.min(clock.leader_for_s(plan), REPORT_S * reports)
@@ -105,7 +111,7 @@ end
 ---group of workers begins its own. Their error then falls with the square root of the number of reports.
 ---@type fun(plan: engine.Plan, metric: string): number
 function sums.widening(plan, metric)
-  local reports = count_reports(plan, metric, AVERAGED)
+  local reports = count_young_reports(plan, metric, AVERAGED)
   if reports == 0 or reports >= AVERAGED then
     return 1
   end
@@ -226,6 +232,12 @@ function sums.summarize(plan, sum, pool)
   return sum.summaries[pool]
 end
 
+---Returns the mean that a move between the two members aims at: that of their site, if the sites are far apart.
+---@type fun(summary: engine.Summary, from: engine.Member, to: engine.Member): number
+function sums.find_local_mean(summary, from, to)
+  return from.site == to.site and summary.site_means[to.site] or summary.mean
+end
+
 ---If the sites are far apart, no member is near the pool's mean. A member that has given a heavy partition to a new one
 ---could then give it no light ones, although it has far more replicas. That must not end the rest of a fleet, though.
 ---@type fun(plan: engine.Plan, from: engine.Member, to: engine.Member): boolean
@@ -235,7 +247,7 @@ end
 
 ---Returns the most that a later goal may shift: downhill, or within half of the tolerance around the mean. Noise would
 ---reverse a move that merely swaps two members' loads, so downhill ends where they are level. A further metric keeps
----only a margin. It may use the mean of their site, and so may the counts while a large fleet fills a member.
+---only a margin. It may use the mean of their site, and so may the counts while they fill a member.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member): number
 function sums.find_limit(plan, sum, from, to)
   local pool = plan.pool_of[to.pool]
@@ -254,8 +266,8 @@ function sums.find_limit(plan, sum, from, to)
       margin = margin + summary.worker_noise / 2
     end
   end
-  if from.site == to.site and (plan.goal.metric or plan.is_large and is_filling(plan, from, to)) then
-    mean = summary.site_means[to.site] or mean
+  if plan.goal.metric or is_filling(plan, from, to) then
+    mean = sums.find_local_mean(summary, from, to)
   end
   local downhill = (gap - margin / 2) * math.min(from_scale, to_scale)
   local near_mean = math.min(from_sum - (mean - tolerance / 4) * from_scale, (mean + tolerance / 4) * to_scale - to_sum)

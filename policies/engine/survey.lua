@@ -13,7 +13,7 @@ local survey = {}
 ---@field pool_of table<string, engine.Pool> by name
 ---@field slices integer
 ---@field slice integer the one that the searches read now; see search.each_slice
----@field is_large boolean one pass cannot read all partitions
+---@field is_large boolean one pass cannot read all partitions. It limits reading, and never ranks a move.
 
 ---The result of cluster:survey, which README.md describes.
 ---@class engine.Survey
@@ -47,7 +47,7 @@ local NOISE = 0.001    -- of a disk
 
 ---Divides the topics into that many slices.
 ---@type fun(plan: engine.Plan, slices: integer)
-function survey.divide(plan, slices)
+local function divide(plan, slices)
   local members = plan.members
   local holdings = plan.holdings
   if plan.slices then
@@ -65,9 +65,9 @@ function survey.divide(plan, slices)
   end
 end
 
----Returns true if one pass cannot read all partitions, and the most that any member holds.
----@type fun(plan: engine.Plan): boolean, integer
-function survey.is_large(plan)
+---Returns the most replicas that any member holds.
+---@type fun(plan: engine.Plan): integer
+local function count_most(plan)
   local most = 0
   local members = plan.members
   for i = 1, #members do
@@ -77,7 +77,7 @@ function survey.is_large(plan)
       most = held
     end
   end
-  return most * #members > SLICE, most
+  return most
 end
 
 ---Returns the most slices that leave a member enough topics to choose that many partitions from.
@@ -86,22 +86,35 @@ local function count_thin_slices(plan, most, choices)
   return math.min(most, plan.cluster:overview().topics) // (SLOT_TOPICS * math.max(choices, 8))
 end
 
----Makes the slices thinner if that is enough for `choices` moves from each member, unless a step can read all members.
----@type fun(plan: engine.Plan, choices: integer)
-function survey.thin_out(plan, choices)
-  local _, most = survey.is_large(plan)
-  local slices = count_thin_slices(plan, most, choices)
-  if slices > plan.slices and most * #plan.members > READABLE then
-    survey.divide(plan, slices)
+---Returns the most slices that are enough for `choices` moves from each member, or 1 if a step can read all members.
+---@type fun(plan: engine.Plan, choices: integer): integer
+function survey.count_slices_for(plan, choices)
+  local most = count_most(plan)
+  if most * #plan.members <= READABLE then
+    return 1
   end
+  return count_thin_slices(plan, most, choices)
+end
+
+---Calls `run` with at least that many slices.
+---@type fun(plan: engine.Plan, slices: integer, run: fun())
+function survey.with_thin_slices(plan, slices, run)
+  local before = plan.slices
+  if slices <= before then
+    run()
+    return
+  end
+  divide(plan, slices)
+  run()
+  divide(plan, before)
 end
 
 ---Chooses the number of slices. Few slots need few topics to choose from, so the slices are thinner then.
 ---@type fun(plan: engine.Plan, slot_count: integer)
 function survey.set_slices(plan, slot_count)
-  local is_large, most = survey.is_large(plan)
-  survey.divide(plan, math.max(most // SLICE + 1, count_thin_slices(plan, most, slot_count)))
-  plan.is_large = is_large
+  local most = count_most(plan)
+  divide(plan, math.max(most // SLICE + 1, count_thin_slices(plan, most, slot_count)))
+  plan.is_large = most * #plan.members > SLICE
 end
 
 ---Sets each member's `disk_bytes` and returns the mean, or nil if no capacity is known. An unreported disk is assumed

@@ -24,10 +24,9 @@ local topic_leaders = {}
 ---@field is_relieved table<string, boolean> by topic and member: it was skewed in this pass
 ---@field out_of_reach table<engine.Member, table<engine.Member, boolean>> by member, those that can give it nothing
 
--- A member is skewed above this multiple of its share, and from this many partitions more than it. The survey lists
--- the candidates by the same rule.
+-- A member is skewed above this multiple of its share, and from model.SKEW partitions more than it. The survey
+-- lists the candidates by the same rule.
 local SKEW_RATIO = 1.5
-local SKEW_EXCESS = 2
 local ROUNDING = 1e-9 -- the error of a share that is computed from weights
 local CHOICES = 8     -- partitions to compare for one transfer in return
 
@@ -35,7 +34,7 @@ local charge = budget.charge
 
 ---@type fun(plan: engine.Plan, state: engine.TopicLeaderSearch, m: engine.Member, topic: string): number
 local function find_share(plan, state, m, topic)
-  return model.topic(plan, topic).partitions * m.weight / state.weight
+  return model.topic(plan, topic).partitions * m.effective_weight / state.weight
 end
 
 ---Returns true if the member is skewed once it leads `added` more partitions of the topic.
@@ -48,13 +47,14 @@ end
 local function is_skewed(plan, state, m, topic, added)
   local share = find_share(plan, state, m, topic)
   local count = model.leads(plan, m, topic) + added
-  return count > SKEW_RATIO * share + ROUNDING and count + ROUNDING >= share + SKEW_EXCESS
+  return count > SKEW_RATIO * share + ROUNDING and count + ROUNDING >= share + model.SKEW
 end
 
 ---Returns a number that is positive if a transfer brings the two members closer together in the topic.
 ---@type fun(plan: engine.Plan, topic: string, from: engine.Member, to: engine.Member): number
 local function find_gain(plan, topic, from, to)
-  return model.leads(plan, from, topic) / from.weight - (model.leads(plan, to, topic) + 1) / to.weight - ROUNDING
+  local level = model.leads(plan, from, topic) / from.effective_weight
+  return level - (model.leads(plan, to, topic) + 1) / to.effective_weight - ROUNDING
 end
 
 ---Where rules leave a topic to a few members, all of them can be skewed. The worst may then still relieve itself.
@@ -167,7 +167,7 @@ local function hand_over(plan, state, p, to)
   local from = p.leader
   local reason = ("%s leads %d of %s, %s only %d"):format(from.id, model.leads(plan, from, p.topic), p.topic, to.id,
     model.leads(plan, to, p.topic))
-  if (to.leads + 1) / to.weight <= from.leads / from.weight then
+  if (to.leads + 1) / to.effective_weight <= from.leads / from.effective_weight then
     changes.transfer(plan, p, to, reason)
     return true
   end
@@ -221,7 +221,7 @@ local function spread_in_slice(plan, pool)
   for _, m in ipairs(pool) do
     if not (m.standby or m.demoted) then
       state.takes_part[m] = true
-      state.weight = state.weight + m.weight
+      state.weight = state.weight + m.effective_weight
     end
   end
   for at in search.rotate(plan, plan.survey.skewed_leaders) do

@@ -31,6 +31,7 @@ end
 ---@type fun(plan: engine.Plan, list: engine.NeedList): engine.Partition[]
 function urgency.sort(plan, list)
   local ranked = {}
+  local work = plan.budget.work
   list.each(function(p)
     local need = not p.busy and list.find_need(p)
     if need then
@@ -46,6 +47,9 @@ function urgency.sort(plan, list)
   end)
   table.sort(ranked, is_more_urgent)
   budget.charge(plan.budget, 400 * #ranked)
+  if list.kind == "repair" then -- However slow the rules are, the repairs keep work to find their targets.
+    budget.extend(plan.budget, math.max(0, math.min(work, budget.RESERVE) - plan.budget.work))
+  end
   local partitions = {}
   for i, item in ipairs(ranked) do
     partitions[i] = item.p

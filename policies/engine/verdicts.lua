@@ -11,6 +11,7 @@ local verdicts = {}
 ---@field evidence table
 ---@field params table<string, any> before any overrides
 ---@field defaults table<string, number> what a parameter of 0 stands for
+---@field policy? table the running policy, unless it has a `review` or `judge` of its own
 ---@field enter fun(rule: string) is told which rule runs, for the message of an error
 
 local function resolve(case, name, value)
@@ -26,8 +27,13 @@ local function copy_params(case)
   return params
 end
 
+-- The view shows the `params` of the running policy. During the call, those are the member's.
 local function call(case, hook, params)
-  return hook(case.cluster, case.member, case.evidence, params)
+  local policy = case.policy or {}
+  policy.params = params
+  local result = hook(case.cluster, case.member, case.evidence, params)
+  policy.params = case.params
+  return result
 end
 
 local function applies(case, rule)

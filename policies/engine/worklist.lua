@@ -45,7 +45,6 @@ local SKIP_COST = 2   -- An item to which no goal applies counts as this many pa
 local FOUND_PER_SLOT = 2
 local FOUND_MAX = 500 -- The work of one step is not enough for more moves.
 local FOUND_SPARE = 32
-local ACTIVE_S = 30   -- A move this recent shows that the rebalance is making progress.
 
 -- ---- the checks ----
 
@@ -148,7 +147,7 @@ end
 ---@type fun(plan: engine.Plan, batch: engine.Batch, item: engine.Item, effort: integer): integer
 local function weigh_shortcut(plan, batch, item, effort)
   local is_plenty = worklist.is_plenty(plan, batch.found)
-  if is_plenty and not batch.is_whole and clock.is_recent(plan, model.totals(plan).moved_at, ACTIVE_S) then
+  if is_plenty and not batch.is_whole and clock.has_just_moved(plan, model.totals(plan)) then
     return EXAMINED
   elseif is_plenty or item.state == "settled" or batch.found == 0 and not plan.is_audit then
     return item.count

@@ -77,6 +77,7 @@ static bool complete_view(struct lane *l, uint64_t now_ms)
 	v->worklists = &lv->worklists;
 	v->placement = policy_placement(l->policies);
 	v->layout = policy_layout(l->policies);
+	v->ignores_bytes = policy_set_ignores_bytes(l->policies);
 	for (enum fsm_setting s = 0; s < FSM_SETTING_COUNT; s++)
 		v->settings[s] = fsm_setting_value(c->shared.fsm, s, c->flags[s]);
 	v->fleet = l->fleet;

@@ -5,7 +5,7 @@ local goal = {
   name = "leader_order",
   leader_cost = function(plan, _, m)
     local rank = 0
-    for site in plan.options.order:gmatch("[^,%s]+") do
+    for site in plan.params.order:gmatch("[^,%s]+") do
       if site == m.site then
         break
       end

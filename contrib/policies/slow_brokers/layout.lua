@@ -6,7 +6,7 @@ local goal = {
   name = "slow_brokers",
   problem = "is slow",
   leader_cost = function(plan, _, m, from)
-    local limit = plan.options.max_latency_ms
+    local limit = plan.params.max_latency_ms
     return (m.stats.latency_ms or 0) > (m == from and limit or limit * 0.8) and 1 or 0
   end,
 }

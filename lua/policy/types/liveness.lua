@@ -13,6 +13,11 @@ local LIVENESS = [[
 ---@field decide? $HOOK: liveness.Verdict?
 ---@field decide_dead? $HOOK: liveness.Removal?
 
+---@class liveness.Member: veena.Member
+---@field singles integer
+---@field replicas integer
+---@field leads integer
+
 ---@class liveness.Params
 ---@field dead_after_s number
 ---@field set_aside_slow boolean
@@ -171,7 +176,7 @@ local LIVENESS = [[
 ---@field move_stall_s? number
 ]]
 
-local HOOK = "fun(cluster: veena.Cluster, member: veena.Member, evidence: liveness.Evidence, params: liveness.Params)"
+local HOOK = "fun(plan: veena.Cluster, member: liveness.Member, evidence: liveness.Evidence, params: liveness.Params)"
 
 local MODULE = [[
 ---@meta shipped.liveness

@@ -57,6 +57,9 @@ local RULES = [[
 ---@class rebalance.Member: veena.Member
 ---@field stats table<string, number?>
 ---@field site? string
+---@field singles integer
+---@field replicas integer
+---@field leads integer
 ]]
 
 local MODULE = [[

@@ -229,7 +229,7 @@ struct view_policy policy_layout(const struct policy_set *ps)
 	if (s == POLICY_SHIPPED)
 		return (struct view_policy){ 0 };
 	return (struct view_policy){ t.chunk, t.text.p ? t.text : STR_LIT(""), t.params,
-		                     .modules = policy_modules_of(&t) };
+		                     .modules = policy_modules_of(&t), .lib = t.lib };
 }
 
 bool policy_is_shipped(const struct policy_set *ps, enum policy_kind k)
@@ -365,6 +365,29 @@ void policy_set_read_defaults(struct policy_set *ps)
 	buf_clear(&last_defaults.json);
 	buf_put(&last_defaults.json, buf_cstr(&ps->defaults), ps->defaults.len);
 	pthread_mutex_unlock(&last_defaults.lock);
+}
+
+static LUA_JUMPS int run_ignores_bytes(lua_State *L)
+{
+	bool *ignores_bytes = lua_touserdata(L, 1);
+	(void)policy_push_optional(L, "");
+	*ignores_bytes = !view_balances_bytes(L);
+	return 0;
+}
+
+bool policy_set_ignores_bytes(struct policy_set *ps)
+{
+	const struct policy_call call = { POLICY_REBALANCE, &sandbox_budget_request, run_ignores_bytes,
+		                          .arg = &ps->ignores_bytes };
+	struct policy_held *v = &ps->versions[POLICY_REBALANCE][policy_active_source(ps, POLICY_REBALANCE)];
+	struct sandbox_fault fault;
+	if (v->mark == ps->rebalance_mark)
+		return ps->ignores_bytes;
+	ps->rebalance_mark = v->mark;
+	/* If the policy does not load, the built-in one plans, and the next pass reports the fault. */
+	if (v->mark == 0 || policy_try_version(ps, v, &call, &fault) != 0)
+		ps->ignores_bytes = false;
+	return ps->ignores_bytes;
 }
 
 bool policy_defaults_copy(struct buf *out)

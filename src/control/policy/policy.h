@@ -171,7 +171,9 @@ bool policy_is_shipped(const struct policy_set *ps, enum policy_kind k);
 uint64_t policy_active_version(const struct policy_set *ps, enum policy_kind k); /* 0 unless it was pushed */
 /* Runs the active placement policy, if it has changed, to find the shared parameters in its text. */
 void policy_set_read_defaults(struct policy_set *ps);
-/* Appends the last result of that, and returns policy_shares_params of its policy. Any thread. */
+/* Runs the active rebalance policy, if it has changed, to find `ignores_bytes` of struct cluster_view. */
+bool policy_set_ignores_bytes(struct policy_set *ps);
+/* Appends the last result of policy_set_read_defaults, and returns policy_shares_params of its policy. Any thread. */
 bool policy_defaults_copy(struct buf *out);
 
 /* Attempts, failed ones too. Any thread. */

@@ -55,6 +55,8 @@ struct policy_set {
 	struct buf defaults;             /* of the active placement policy; see struct view_policy */
 	bool shares_defaults;            /* see policy_shares_params */
 	uint64_t defaults_mark;          /* of the version that they were read from */
+	bool ignores_bytes;              /* as in struct cluster_view */
+	uint64_t rebalance_mark;         /* of the version that it was read from */
 	struct sandbox_fault hook_fault; /* of the last run; see struct cluster_view */
 	struct sandbox_fault rule_fault; /* the same */
 	struct policy_origin answered[POLICY_KIND_COUNT];

@@ -19,6 +19,7 @@ static const char *const rebalance_modules[] = {
 	"engine.planner",
 	"engine.steps",
 	"engine.drains",
+	"engine.disk_weights",
 	"engine.counts",
 	"engine.leaders",
 	"engine.load",

@@ -2,6 +2,7 @@
 #include <lauxlib.h>
 #include <limits.h>
 #include <lualib.h>
+#include <math.h>
 #include <time.h>
 
 #include "control/sandbox/sandbox_internal.h"
@@ -28,6 +29,10 @@ static LUA_JUMPS int os_date(lua_State *L)
 	if (lua_isnil(L, 2)) {
 		lua_pop(L, 1);
 		push_now(L);
+	} else if (lua_type(L, 2) == LUA_TNUMBER && !lua_isinteger(L, 2)) {
+		/* A server's `now` has a fraction, and a spec's has none. */
+		lua_pushnumber(L, floor(lua_tonumber(L, 2)));
+		lua_replace(L, 2);
 	}
 	return library_call_wrapped(L);
 }

@@ -1,5 +1,6 @@
 /* Enforce the limits of a run, through Lua's allocator, a hook, and charges from C functions. */
 #include <inttypes.h>
+#include <lauxlib.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -110,6 +111,17 @@ static void set_hook(struct sandbox *sb)
 	            sb->run.wants_location ? 1 : sb->run.interval);
 }
 
+void sandbox_limit_call(struct sandbox *sb, uint64_t instructions)
+{
+	sb->run.call_end = instructions ? sb->run.instructions + instructions : 0;
+}
+
+bool budget_is_engine_code(lua_State *L, lua_Debug *ar)
+{
+	lua_getinfo(L, "S", ar);
+	return str_starts(str_of(ar->short_src), STR_LIT("engine."));
+}
+
 void budget_hook(lua_State *L, lua_Debug *ar)
 {
 	struct sandbox *sb = sandbox_of(L);
@@ -134,6 +146,13 @@ void budget_hook(lua_State *L, lua_Debug *ar)
 		set_hook(sb); /* removes the hook until the watchdog's next signal */
 	}
 	check(sb);
+	if (sb->run.call_end && sb->run.instructions > sb->run.call_end && ar->event == LUA_HOOKCOUNT &&
+	    !budget_is_engine_code(L, ar)) {
+		luaL_where(L, 0);
+		lua_pushliteral(L, "it takes too long, so repairs go on without it");
+		lua_concat(L, 2);
+		lua_error(L);
+	}
 }
 
 uint64_t budget_time_left_ns(const struct sandbox *sb)

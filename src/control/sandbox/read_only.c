@@ -3,6 +3,7 @@
  * Together these tell the caller for how long a result holds. Each function that the call enters is checked before its
  * first instruction, so a call that is refused has changed nothing either. */
 #include <lauxlib.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "control/sandbox/sandbox_internal.h"
@@ -124,11 +125,34 @@ static LUA_JUMPS bool stores_nothing(lua_State *L)
 
 /* ---- calls ---- */
 
+/* A library function is blamed on the line that calls it. */
+static void record_refusal(lua_State *L, lua_Debug *ar, bool is_builtin)
+{
+	struct sandbox_refusal *refusal = &sandbox_of(L)->run.refusal;
+	lua_Debug code;
+	if (!lua_getstack(L, is_builtin, &code) || budget_is_engine_code(L, &code) || code.what[0] == 'C')
+		return;
+	lua_getinfo(L, "n", ar);
+	lua_getinfo(L, "l", &code);
+	const char *name = ar->name ? ar->name : "a library function";
+	snprintf(refusal->function, sizeof(refusal->function), "%s", is_builtin ? name : "");
+	snprintf(refusal->place, sizeof(refusal->place), "%s:%d", code.short_src,
+	         is_builtin ? code.currentline : code.linedefined);
+}
+
+const struct sandbox_refusal *sandbox_last_refusal(const struct sandbox *sb)
+{
+	return sb->run.refusal.place[0] ? &sb->run.refusal : NULL;
+}
+
 void read_only_check_call(lua_State *L, lua_Debug *ar)
 {
 	lua_getinfo(L, "f", ar);
-	if (!(lua_iscfunction(L, -1) ? is_pure_builtin(L) : stores_nothing(L)))
+	const bool is_builtin = lua_iscfunction(L, -1);
+	if (!(is_builtin ? is_pure_builtin(L) : stores_nothing(L))) {
+		record_refusal(L, ar, is_builtin);
 		lua_error(L);
+	}
 	lua_pop(L, 1);
 }
 
@@ -136,6 +160,7 @@ bool sandbox_call_read_only(lua_State *L, int nargs)
 {
 	struct sandbox *sb = sandbox_of(L);
 	sandbox_charge(L, CALL_WORK);
+	sb->run.refusal.place[0] = '\0';
 	budget_set_read_only(sb, true);
 	const bool ok = sandbox_try(L, nargs, 1, 0);
 	budget_set_read_only(sb, false);

@@ -147,6 +147,16 @@ LUA_JUMPS bool sandbox_pcall_traced(lua_State *L, int nargs, int nresults);
 /* Like sandbox_pcall with one result, but the call fails before it enters a function that could have an effect: one
  * that assigns to a table or an upvalue, or a C function other than a few pure ones of the library. */
 LUA_JUMPS bool sandbox_call_read_only(lua_State *L, int nargs);
+
+struct sandbox_refusal {
+	char function[32]; /* of the library; empty for a function that assigns */
+	char place[96];    /* "layout.lua:3" */
+};
+/* What in a policy's own code made the last read-only call fail, or NULL. */
+const struct sandbox_refusal *sandbox_last_refusal(const struct sandbox *sb);
+/* Raises an ordinary error in a policy's own code once the run has taken that many more instructions. With 0, the limit
+ * ends. The engine's code is never interrupted, so that its records stay whole. */
+void sandbox_limit_call(struct sandbox *sb, uint64_t instructions);
 /* Replaces the `count` values on top with a table whose keys include every table that a read-only call can reach from
  * them. `hash` changes if anything in that state does. False if the state is too large, and both are incomplete. */
 LUA_JUMPS bool sandbox_push_reachable(lua_State *L, int count, uint64_t *hash);

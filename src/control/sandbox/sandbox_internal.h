@@ -33,6 +33,8 @@ struct run {
 
 	enum limit exceeded;
 	uint64_t instructions;
+	uint64_t call_end; /* the value of `instructions` at which a limited call fails; 0 if there is none */
+	struct sandbox_refusal refusal; /* of the last read-only call; its place is empty if there was none */
 	size_t peak;
 	int interval;             /* instructions between checks of the clock */
 	uint64_t next_check;      /* the value of `instructions` at the next one */
@@ -98,7 +100,8 @@ _Noreturn void budget_abort(struct sandbox *sb, enum limit limit);
 void budget_describe(const struct run *run, char *out, size_t cap);
 LUA_JUMPS void budget_enable_metatables(lua_State *L);
 void budget_set_read_only(struct sandbox *sb, bool is_read_only);
-uint64_t budget_table_serial(lua_State *L, int index); /* tables are numbered in order of creation */
+bool budget_is_engine_code(lua_State *L, lua_Debug *ar); /* Fills the source fields of `ar`. */
+uint64_t budget_table_serial(lua_State *L, int index);   /* tables are numbered in order of creation */
 
 /* ---- watchdog.c ---- */
 

@@ -211,17 +211,19 @@ struct spec_policy {
 	struct buf params;   /* JSON overrides */
 	struct buf defaults; /* as in struct view_policy */
 	bool has_defaults;
-	struct buf repair_params; /* scratch space of spec_repair_params */
-	bool tolerates_errors;    /* as in struct view_policy */
+	bool ignores_bytes, has_ignores_bytes; /* as in struct cluster_view, once it is known */
+	struct buf repair_params;              /* scratch space of spec_repair_params */
+	bool tolerates_errors;                 /* as in struct view_policy */
 	enum policy_engine engine;
 	struct policy_trial trial;
 	struct policy_set *set; /* runs the trial */
 };
 
 LUA_JUMPS int spec_policy_new(lua_State *L);
-/* Make the policy at that index the view's placement policy, or its layout. The value may be nil. */
+/* Make the policy at that index the view's placement policy, its layout or its rebalance. The value may be nil. */
 LUA_JUMPS void spec_use_placement(lua_State *L, int policy, struct cluster_view *view);
 LUA_JUMPS void spec_use_layout(lua_State *L, int policy, struct cluster_view *view);
+LUA_JUMPS void spec_use_rebalance(lua_State *L, int policy, struct cluster_view *view);
 /* controller.repair_params(policy): what view_write_repair_params writes, or nil for a policy without rules. */
 LUA_JUMPS int spec_repair_params(lua_State *L);
 LUA_JUMPS int spec_shared_params(lua_State *L); /* veena.shared_params: see view_write_shared_params */

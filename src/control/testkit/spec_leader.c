@@ -59,6 +59,7 @@ static bool complete_view(struct lane *l, uint64_t now_ms)
 	v->pending_count = 0;
 	v->placement = leader->placement;
 	v->layout = leader->layout;
+	v->ignores_bytes = leader->ignores_bytes;
 	v->ignores_rules = leader->ignores_rules;
 	fsm_fleet_inherit(&v->fleet, v->placement.defaults, v->placement.params);
 	return true;

@@ -22,7 +22,7 @@ struct spec_leader {
 	struct policy_preview policies;
 	struct view_policy placement, layout;
 	bool is_paused[POLICY_KIND_COUNT];
-	bool ignores_rules; /* as in struct cluster_view */
+	bool ignores_rules, ignores_bytes; /* as in struct cluster_view */
 
 	/* What the turn has done so far. */
 	struct spec_decisions decisions;

@@ -248,6 +248,33 @@ void spec_use_placement(lua_State *L, int policy, struct cluster_view *view)
 	fsm_fleet_inherit(&view->fleet, view->placement.defaults, t.params);
 }
 
+static LUA_JUMPS int read_ignores_bytes(lua_State *L)
+{
+	const struct spec_call *call = lua_touserdata(L, 1);
+	(void)policy_push_optional(L, "");
+	call->policy->ignores_bytes = !view_balances_bytes(L);
+	return 0;
+}
+
+void spec_use_rebalance(lua_State *L, int policy, struct cluster_view *view)
+{
+	view->ignores_bytes = false;
+	if (lua_isnil(L, policy))
+		return;
+	struct spec_policy *p = luaL_checkudata(L, policy, SPEC_POLICY_TYPE);
+	if (!p->has_ignores_bytes) {
+		p->has_ignores_bytes = true;
+		struct spec_call call = { .policy = p, .function = "" };
+		const struct policy_call how = { POLICY_REBALANCE, &sandbox_budget_pass, read_ignores_bytes, &call.view,
+			                         .arg = &call };
+		struct sandbox_fault fault;
+		if (policy_run(p->set, &how, &fault) != 0)
+			p->trial.fault.kind = SANDBOX_OK; /* A policy that does not load fails in its own turn. */
+		spec_end_call(L, p);
+	}
+	view->ignores_bytes = p->ignores_bytes;
+}
+
 void spec_use_layout(lua_State *L, int policy, struct cluster_view *view)
 {
 	view->layout = (struct view_policy){ 0 };
@@ -256,9 +283,9 @@ void spec_use_layout(lua_State *L, int policy, struct cluster_view *view)
 	const struct spec_policy *p = luaL_checkudata(L, policy, SPEC_POLICY_TYPE);
 	const struct policy_text t = text_of(p);
 	if (t.params.len > 0 || !str_eq(t.text, policy_shipped(POLICY_LAYOUT)))
-		view->layout =
-		    (struct view_policy){ t.chunk, t.text.p ? t.text : STR_LIT(""), t.params,
-			                  .modules = policy_modules_of(&t), .tolerates_errors = p->tolerates_errors };
+		view->layout = (struct view_policy){ t.chunk,      t.text.p ? t.text : STR_LIT(""),
+			                             t.params,     .modules = policy_modules_of(&t),
+			                             .lib = t.lib, .tolerates_errors = p->tolerates_errors };
 }
 
 /* Upvalues: policy, name of the function. Arguments: the function's, which begin with a cluster for all but one. */

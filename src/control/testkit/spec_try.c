@@ -583,9 +583,10 @@ void spec_push_lines(lua_State *L, struct str text)
 
 int spec_try(lua_State *L)
 {
-	static const char *const fields[] = { "topic",    "partitions", "member",      "assignment",    "old",
-		                              "new",      "placement",  "kind",        "request",       "layout",
-		                              "suspects", "members",    "assignments", "ignores_rules", NULL };
+	static const char *const fields[] = { "topic",   "partitions",  "member",        "assignment",
+		                              "old",     "new",         "placement",     "kind",
+		                              "request", "layout",      "rebalance",     "suspects",
+		                              "members", "assignments", "ignores_rules", NULL };
 	lua_settop(L, TRY_ARGS);
 	if (lua_isnil(L, TRY_ARGS)) {
 		lua_newtable(L);
@@ -607,7 +608,9 @@ int spec_try(lua_State *L)
 	struct trial t = { c, p, kind, spec_budget(kind), c->view, &c->step, { 0 }, NULL };
 	lua_getfield(L, TRY_ARGS, "layout");
 	spec_use_layout(L, lua_gettop(L), &t.view);
-	lua_pop(L, 1);
+	lua_getfield(L, TRY_ARGS, "rebalance");
+	spec_use_rebalance(L, lua_gettop(L), &t.view);
+	lua_pop(L, 2);
 	trials[kind](L, &t);
 	if (kind == POLICY_LAYOUT)
 		return 1;

@@ -70,6 +70,9 @@ static LUA_JUMPS void read_policies(lua_State *L, struct spec_leader *leader)
 	spec_use_placement(L, lua_gettop(L), &view);
 	lua_getfield(L, AT_POLICIES, "layout");
 	spec_use_layout(L, lua_gettop(L), &view);
+	lua_getfield(L, AT_POLICIES, "rebalance");
+	spec_use_rebalance(L, lua_gettop(L), &view);
+	leader->ignores_bytes = view.ignores_bytes;
 	leader->placement = view.placement;
 	leader->layout = view.layout;
 	leader->policies.takes_no_shortcuts = leader->cluster->takes_no_shortcuts;

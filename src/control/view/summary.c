@@ -31,7 +31,7 @@ struct summarizer {
 	size_t table_mask;
 	struct site *sites;
 	uint32_t *pool_sites;
-	double *pool_weights;
+	double *pool_weights; /* for leaderships */
 	/* the current topic */
 	struct arena arena;
 	struct topic_summary *summary;
@@ -298,9 +298,9 @@ static struct tally *find_leader(const struct summarizer *s, const struct fsm_to
 
 static bool leads_too_many(const struct summarizer *s, const struct fsm_topic *t, const struct tally *m)
 {
-	if (!(m->row.weight > 0))
+	if (!(m->row.leader_weight > 0))
 		return false;
-	const double share = t->partition_count * m->row.weight / s->pool_weights[m->row.pool];
+	const double share = t->partition_count * m->row.leader_weight / s->pool_weights[m->row.pool];
 	return m->leads > SKEW_RATIO * share + ROUNDING && m->leads + ROUNDING >= share + (SKEW - 1);
 }
 
@@ -309,7 +309,7 @@ static bool has_better_leader(const struct summarizer *s, const struct tally *le
 {
 	for (uint32_t i = 1; i <= holders[0]; i++) {
 		const struct tally *m = s->holders[holders[i]];
-		if ((m->leads + 1) * leader->row.weight < leader->leads * m->row.weight)
+		if ((m->leads + 1) * leader->row.leader_weight < leader->leads * m->row.leader_weight)
 			return true;
 	}
 	return false;
@@ -439,7 +439,7 @@ struct summarizer *summarizer_new(const struct cluster_view *v, const struct sur
 	count_pool_sites(s, q->pool_count);
 	s->pool_weights = arena_zalloc(v->scratch, (q->pool_count + 1) * sizeof(*s->pool_weights));
 	for (size_t i = 0; i < q->count; i++)
-		s->pool_weights[q->members[i].pool] += q->members[i].weight;
+		s->pool_weights[q->members[i].pool] += q->members[i].leader_weight;
 	return s;
 }
 

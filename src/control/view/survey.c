@@ -324,8 +324,10 @@ static int rebuild(struct update *u, const struct survey_query *q, uint64_t topi
 static uint64_t hash_weights(const struct survey_query *q)
 {
 	uint64_t hash = 0;
-	for (const struct survey_member *m = q->members; m < q->members + q->count; m++)
-		hash = hash * 31 + fsm_hash((struct str){ (const char *)&m->weight, sizeof(m->weight) });
+	for (const struct survey_member *m = q->members; m < q->members + q->count; m++) {
+		const double weights[] = { m->weight, m->leader_weight };
+		hash = hash * 31 + fsm_hash((struct str){ (const char *)weights, sizeof(weights) });
+	}
 	return hash;
 }
 

@@ -37,8 +37,9 @@ struct survey_holding {
 
 struct survey_member {
 	struct str id, pool_name;
-	uint32_t site, pool; /* numbered from 1 */
-	double weight;       /* 0 if the member is not eligible */
+	uint32_t site, pool;  /* numbered from 1 */
+	double weight;        /* 0 if the member is not eligible */
+	double leader_weight; /* the same for leaderships */
 };
 
 struct survey_query {

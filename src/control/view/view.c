@@ -143,6 +143,7 @@ void cluster_view_push_metatable(lua_State *L)
 	luaL_setfuncs(L, view_return_methods, 0);
 	luaL_setfuncs(L, view_pacing_methods, 0);
 	luaL_setfuncs(L, view_outcome_methods, 0);
+	luaL_setfuncs(L, view_private_methods, 0);
 	lua_pushcclosure(L, view_index, 1);
 	lua_setfield(L, -2, "__index");
 	lua_pushcfunction(L, view_newindex);

@@ -62,7 +62,8 @@ struct view_policy {
 	struct str params;   /* the operator's overrides, as JSON */
 	struct str defaults; /* of a placement policy: what view_write_shared_params wrote, if the policy shares them */
 	struct sandbox_modules modules;
-	bool tolerates_errors; /* In a trial, an error in a hook of this layout is only a warning. */
+	const struct str_map *lib; /* of a layout: the sources of its own modules; may be NULL */
+	bool tolerates_errors;     /* In a trial, an error in a hook of this layout is only a warning. */
 };
 
 /* What a rebalance policy has reported with cluster:blocked. */
@@ -116,6 +117,7 @@ struct cluster_view {
 	bool is_trial;      /* The run only tests or previews a policy, so it looks for likely mistakes. */
 	bool repairs_only;  /* The engine plans nothing but repairs, since a policy with rules has failed. */
 	bool ignores_rules; /* The engine asks no rule of the rebalance, so that a preview shows the held moves. */
+	bool ignores_bytes; /* The active rebalance policy does not even out bytes; see view_balances_bytes. */
 	struct fsm_fleet fleet;
 	struct buf *obstacles;  /* of struct view_obstacle, one for each member; may be NULL */
 	struct str trial_drain; /* the member whose drain is only being predicted, or empty */
@@ -189,6 +191,8 @@ LUA_JUMPS bool cluster_view_has_liveness_policy(lua_State *L); /* Is that table 
 /* view_rules.c: if the current policy has rules for the rebalance, appends a JSON object with those of its parameters
  * that the engine reads and that are not at their default. Otherwise it appends nothing. */
 LUA_JUMPS void view_write_repair_params(lua_State *L, struct buf *out);
+/* Does the current policy, a rebalance, run the engine's goal `load` on the metric `bytes`? */
+LUA_JUMPS bool view_balances_bytes(lua_State *L);
 /* Gives such parameters to the current policy, which is the built-in one. */
 LUA_JUMPS void view_use_repair_params(lua_State *L, struct str repair_params);
 

@@ -23,14 +23,16 @@ struct fsm_member_counts view_add_planned_at(const struct cluster_view *v, size_
 LUA_JUMPS struct view_fleet_row view_read_fleet_row(lua_State *L, const struct cluster_view *v, size_t i);
 LUA_JUMPS void view_push_fleet_row(lua_State *L, const struct cluster_view *v, size_t i, int tags, bool with_status);
 
-LUA_JUMPS int view_shortlist(lua_State *L); /* cluster:shortlist(query) */
-LUA_JUMPS int view_survey(lua_State *L);    /* cluster:survey(members, options) */
-LUA_JUMPS int view_at_risk(lua_State *L);   /* cluster:at_risk(ids, lacking, seed) */
-LUA_JUMPS int view_stalled(lua_State *L);   /* cluster:stalled(seconds) */
-LUA_JUMPS int view_find(lua_State *L);      /* cluster:find(query) */
+LUA_JUMPS int view_shortlist(lua_State *L);  /* cluster:shortlist(query) */
+LUA_JUMPS int view_survey(lua_State *L);     /* cluster:survey(members, options) */
+LUA_JUMPS int view_at_risk(lua_State *L);    /* cluster:at_risk(ids, lacking, seed) */
+LUA_JUMPS int view_stalled(lua_State *L);    /* cluster:stalled(seconds) */
+LUA_JUMPS int view_find(lua_State *L);       /* cluster:find(query) */
+LUA_JUMPS int view_try_layout(lua_State *L); /* cluster:try_layout(f, ...) */
+LUA_JUMPS int view_try_rule(lua_State *L);   /* cluster:try_rule(f, ...) */
 
 extern const luaL_Reg view_member_methods[], view_topic_methods[], view_place_methods[]; /* each ends with a NULL */
 extern const luaL_Reg view_bulk_methods[], view_layout_methods[], view_rules_methods[], view_audit_methods[];
-extern const luaL_Reg view_field_methods[], view_worklist_methods[], view_outcome_methods[];
+extern const luaL_Reg view_field_methods[], view_worklist_methods[], view_outcome_methods[], view_private_methods[];
 
 #endif /* CONTROL_VIEW_VIEW_INTERNAL_H */

@@ -53,7 +53,7 @@ static LUA_JUMPS int view_call_layout(lua_State *L)
 
 /* try_layout(f, ...) returns the instructions, the result or the error's message, and whether it is an error. An
  * exhausted budget still ends the run. */
-static LUA_JUMPS int view_try_layout(lua_State *L)
+int view_try_layout(lua_State *L)
 {
 	return call_layout(L, true);
 }

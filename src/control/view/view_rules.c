@@ -14,7 +14,7 @@
 
 /* try_rule(f, ...) returns the instructions, the result or the error's message, whether it is an error, and the second
  * result. An exhausted budget still ends the run. */
-static LUA_JUMPS int view_try_rule(lua_State *L)
+int view_try_rule(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_at(L, 1);
 	luaL_argcheck(L, v && v->sb, 1, "is not the cluster of a policy's run");
@@ -130,6 +130,43 @@ void view_use_repair_params(lua_State *L, struct str repair_params)
 		lua_rawset(L, params);
 	}
 	lua_pop(L, 2);
+}
+
+/* ---- what placement needs to know ---- */
+
+static LUA_JUMPS bool is_text(lua_State *L, const char *text)
+{
+	return lua_type(L, -1) == LUA_TSTRING && str_is(str_of(lua_tostring(L, -1)), text);
+}
+
+/* Pops a table of parameters. One that it lacks has its default. */
+static LUA_JUMPS bool allows_byte_balance(lua_State *L)
+{
+	const int params = lua_gettop(L);
+	lua_pushliteral(L, "metric");
+	const bool has_metric = lua_rawget(L, params) == LUA_TNIL || is_text(L, "bytes");
+	lua_pushliteral(L, "goals");
+	bool has_goal = lua_rawget(L, params) != LUA_TTABLE;
+	for (lua_Integer i = 1; !has_goal && i <= (lua_Integer)lua_rawlen(L, -1); i++) {
+		lua_rawgeti(L, -1, i);
+		has_goal = is_text(L, "load");
+		lua_pop(L, 1);
+	}
+	lua_settop(L, params - 1);
+	return has_metric && has_goal;
+}
+
+bool view_balances_bytes(lua_State *L)
+{
+	if (!sandbox_has_module(L, "engine") && !sandbox_has_module(L, "engine.planner"))
+		return false;
+	if (sandbox_has_module(L, SHIPPED_MODULE)) { /* A wrapper need not expose these parameters. */
+		push_built_in_params(L, SHIPPED_MODULE);
+		if (!allows_byte_balance(L))
+			return false;
+	}
+	cluster_view_push_params(L);
+	return allows_byte_balance(L);
 }
 
 /* ---- parameters without an effect ---- */

@@ -5,6 +5,8 @@
  * builds the query, and the README beside it describes the fields. */
 #include <stdlib.h>
 
+#include <math.h>
+
 #include "base/mem.h"
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
@@ -16,6 +18,7 @@ enum { QUERY = 2, KEY_FUNCTION, KEY_ARGUMENT, TAG_CACHE }; /* stack slots */
 struct query {
 	struct str site_tag;
 	double max_disk;
+	double disk_ratio; /* Private: there is no shortlist if two capacities differ by more. 0 for no limit. */
 	size_t copies, head, tail;
 };
 
@@ -71,7 +74,9 @@ static LUA_JUMPS struct query read_query(lua_State *L, struct arena *arena)
 	q.site_tag = lua_copy_text(L, -1, arena, LUA_NAME_READ);
 	lua_getfield(L, QUERY, "max_disk");
 	q.max_disk = lua_tonumber(L, -1);
-	lua_pop(L, 2);
+	lua_getfield(L, QUERY, "engine_disk_ratio");
+	q.disk_ratio = lua_tonumber(L, -1);
+	lua_pop(L, 3);
 	return q;
 }
 
@@ -118,20 +123,30 @@ static void join_site(struct site *site, struct candidate *c)
 	c->site = site;
 }
 
-/* Returns the number of sites that have a name. */
-static LUA_JUMPS size_t group_by_site(lua_State *L, const struct cluster_view *v, const struct query *q,
-                                      struct candidate *all)
+struct grouping {
+	size_t named; /* sites */
+	double least_capacity, most_capacity;
+};
+
+static LUA_JUMPS struct grouping group_by_site(lua_State *L, const struct cluster_view *v, const struct query *q,
+                                               struct candidate *all)
 {
+	struct grouping g = { .least_capacity = INFINITY };
 	struct sites sites = { .unused = lua_newuserdatauv(L, v->members->count * sizeof(struct site), 0) };
 	for (size_t i = 0; i < v->members->count; i++) {
 		const struct view_fleet_row row = view_read_fleet_row(L, v, i);
+		if (row.capacity > 0 && row.is_eligible) {
+			g.least_capacity = fmin(g.least_capacity, row.capacity);
+			g.most_capacity = fmax(g.most_capacity, row.capacity);
+		}
 		if (!is_ordinary(q, &row))
 			continue;
 		all[i].leads = row.leads;
 		all[i].count = q->copies > 1 ? row.replicas : row.singles;
 		join_site(site_of(&sites, &v->members->rows[i], q->site_tag, v->scratch), &all[i]);
 	}
-	return sites.named;
+	g.named = sites.named;
+	return g;
 }
 
 static LUA_JUMPS int64_t call_key(lua_State *L, const struct query *q, const struct candidate *c, int64_t index)
@@ -221,7 +236,12 @@ LUA_JUMPS int view_shortlist(lua_State *L)
 	const struct query q = read_query(L, v->scratch);
 	view_charge(v, L, VIEW_LOOKUP_WORK * v->members->count);
 	struct candidate *all = push_array(L, v->members->count, sizeof(*all));
-	cut_sites(L, &q, all, v->members->count, group_by_site(L, v, &q, all));
+	const struct grouping g = group_by_site(L, v, &q, all);
+	if (q.disk_ratio > 0 && g.most_capacity > g.least_capacity * q.disk_ratio) {
+		lua_pushnil(L);
+		return 1;
+	}
+	cut_sites(L, &q, all, v->members->count, g.named);
 	push_rows(L, v, all);
 	return 1;
 }

@@ -57,8 +57,11 @@ static LUA_JUMPS void read_members(lua_State *L, const struct cluster_view *v, s
 		m->site = read_group(L, row, "site", SITE_NUMBERS, SITE_NAMES);
 		m->pool = read_group(L, row, "pool", POOL_NUMBERS, POOL_NAMES);
 		push_field(L, row, "eligible");
-		if (lua_toboolean(L, -1))
+		if (lua_toboolean(L, -1)) {
 			m->weight = push_field(L, row, "weight") == LUA_TNUMBER ? lua_tonumber(L, -1) : 1;
+			m->leader_weight =
+			    push_field(L, row, "effective_weight") == LUA_TNUMBER ? lua_tonumber(L, -1) : m->weight;
+		}
 		lua_settop(L, POOL_NAMES);
 	}
 	q->members = members;

@@ -1,0 +1,77 @@
+/* The methods of the view that only the engine may call. Any release can change them.
+ *
+ * Each name begins with `engine_`, by which a push recognises a use and warns of it. Add every new method that exists
+ * for the engine here, because policies may rely on all others. */
+#include <lauxlib.h>
+
+#include "control/view/view_internal.h"
+
+/* Takes the limit out of the arguments, and runs `method` under it. */
+static LUA_JUMPS int call_within_limit(lua_State *L, lua_CFunction method)
+{
+	const lua_Number limit = luaL_checknumber(L, 2);
+	const struct cluster_view *v = cluster_view_at(L, 1);
+	luaL_argcheck(L, v && v->sb, 1, "is not the cluster of a policy's run");
+	luaL_argcheck(L, limit >= 1 && limit <= (lua_Number)INT32_MAX, 2, "out of range");
+	luaL_checktype(L, 3, LUA_TFUNCTION);
+	lua_remove(L, 2);
+	sandbox_limit_call(v->sb, (uint64_t)limit);
+	const int results = method(L);
+	sandbox_limit_call(v->sb, 0);
+	return results;
+}
+
+/* engine_try_layout(limit, f, ...) is try_layout, but the call fails after `limit` instructions. */
+static LUA_JUMPS int try_layout(lua_State *L)
+{
+	return call_within_limit(L, view_try_layout);
+}
+
+/* engine_try_rule(limit, f, ...) is the same for try_rule. */
+static LUA_JUMPS int try_rule(lua_State *L)
+{
+	return call_within_limit(L, view_try_rule);
+}
+
+/* engine_refusal() returns what in the policy's own code made the last try_read_only fail, or nothing: the name of a
+ * library function, or "" for an assignment. The second result is its place, as in "layout.lua:3". */
+static LUA_JUMPS int refusal(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct sandbox_refusal *last = v->sb ? sandbox_last_refusal(v->sb) : NULL;
+	if (!last)
+		return 0;
+	lua_pushstring(L, last->function);
+	lua_pushstring(L, last->place);
+	return 2;
+}
+
+/* engine_balances_bytes() returns whether the active rebalance policy evens out bytes with the goal `load`. */
+static LUA_JUMPS int balances_bytes(lua_State *L)
+{
+	lua_pushboolean(L, !cluster_view_check(L)->ignores_bytes);
+	return 1;
+}
+
+/* engine_layout_mentions(text) returns whether the source of the pushed layout or of one of its modules has the text.
+ */
+static LUA_JUMPS int layout_mentions(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const char *text = luaL_checkstring(L, 2);
+	const struct str_map *lib = v->layout.lib;
+	bool found = v->layout.text.p && str_contains(v->layout.text, text);
+	for (size_t i = 0; lib && i < lib->count && !found; i++)
+		found = str_contains(lib->items[i].value, text);
+	lua_pushboolean(L, found);
+	return 1;
+}
+
+const luaL_Reg view_private_methods[] = {
+	{ "engine_try_layout", try_layout },
+	{ "engine_try_rule", try_rule },
+	{ "engine_refusal", refusal },
+	{ "engine_balances_bytes", balances_bytes },
+	{ "engine_layout_mentions", layout_mentions },
+	{ NULL, NULL },
+};

@@ -52,6 +52,10 @@ bench-rule: all $(BENCH_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/flee
 bench-repairs: $(B)/release/lib/veena/spec.so ## Benchmark the repairs after two brokers die, in simulated time (ROUNDS=3 PARTITIONS=3000)
 	@$(call LUA_PATHS,release) $(LUA) tests/bench/repairs.lua
 
+.PHONY: bench-balancer
+bench-balancer: all $(OLD_VEENAD) $(B)/release/lib/proc.so ## Compare the balancer with the last release's (PART='fleets large' SIZES='6 12 30 99' SEEDS=4)
+	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) VEENA=$(B)/veena $(LUA) tests/bench/balancer.lua
+
 .PHONY: bench-replay
 bench-replay: $(B)/release/lib/veena/spec.so ## Benchmark the replay of a night with three incidents (HOURS=12 PARTITIONS=10000)
 	@$(call LUA_PATHS,release) $(LUA) tests/bench/replay.lua

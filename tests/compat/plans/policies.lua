@@ -1,4 +1,4 @@
--- The sets of policies under which the plans of two releases are compared. Both releases get the same texts: those of
+-- The sets of policies under which the results of two releases are compared. Both releases get the same texts: those of
 -- the examples come from the tree of the older one.
 
 local veena = require "veena.spec"

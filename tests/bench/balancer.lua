@@ -1,0 +1,60 @@
+-- Prints what the balancer of the last release and of this build do to ordinary fleets. PART=fleets or PART=large
+-- selects a table, and SIZES='6 12' the fleets. docs/contributing/benchmarks.md has the method.
+
+local compare = require "compat.plans.compare"
+local release = require "cluster.release"
+
+local PARTS = os.getenv("PART") or "fleets large"
+local SIZES = os.getenv("SIZES") or "6 12 30 99"
+local SEEDS = tonumber(os.getenv("SEEDS")) or 4
+local CPU_RATIO = 1.1
+
+local missed = 0
+
+local function print_row(fleet, row)
+	local function pair(format, read)
+		return (format .. " / " .. format):format(read(row.old), read(row.new))
+	end
+	local cells = { fleet.brokers, fleet.disks, row.event,
+		pair("%.0f", function(r) return r.moves end), pair("%.0f", function(r) return r.bytes / 1e9 end),
+		pair("%.0f", function(r) return r.leader_changes end),
+		pair("%.1f", function(r) return 100 * r.bytes_spread end),
+		pair("%.0f", function(r) return 100 * r.leaders_spread end),
+		row.new.seconds and pair("%.2f", function(r) return r.seconds / r.least_s end) or "",
+		pair("%.1f", function(r) return r.cpu_s end), table.concat(row.misses, "; ") }
+	print("| " .. table.concat(cells, " | ") .. " |")
+	io.stdout:flush()
+	missed = missed + #row.misses
+end
+
+print(("Each cell has %s, and then this build.\n"):format(assert(release.version, release.missing)))
+print("| Brokers | Disks | Event | Moves | GB | Leader changes | Spread of bytes, % | Of leaders, % | Time / least " ..
+	"| CPU, s | Missed |")
+print(("|---"):rep(11) .. "|")
+
+for brokers in (PARTS:find("fleets") and SIZES or ""):gmatch("%d+") do
+	brokers = tonumber(brokers)
+	for _, disks in ipairs{ "equal", "mixed" } do
+		local fleet = { brokers = brokers, partitions = 70 * math.min(brokers, 60), disks = disks, seeds = SEEDS }
+		for _, row in ipairs(compare.run(fleet, { "growth", "drain", "rule", "slow_rule" })) do
+			print_row(fleet, row)
+		end
+		-- Realistic brokers need a pass for every copy, so these fleets have fewer partitions.
+		fleet = { brokers = brokers, partitions = 21 * math.min(brokers, 40), disks = disks, seeds = 1 }
+		for _, row in ipairs(compare.run(fleet, { "removal", "replacement" })) do
+			print_row(fleet, row)
+		end
+	end
+end
+
+if PARTS:find("large") then
+	local fleet = { brokers = 99, partitions = 100000, disks = "equal", seeds = 1, max_moves = 1000 }
+	for _, row in ipairs(compare.run(fleet, { "growth", "drain", "rule" })) do
+		if row.new.cpu_s > CPU_RATIO * row.old.cpu_s then
+			table.insert(row.misses, ("CPU time: %.2f times"):format(row.new.cpu_s / row.old.cpu_s))
+		end
+		print_row(fleet, row)
+	end
+end
+
+os.exit(missed == 0)

@@ -1,7 +1,7 @@
 -- What all hooks of goals and rules share: how they read the cluster, and that a preference holds up no repair.
 
+local veena = require "veena.spec" -- It makes its other modules available.
 local advice = require "veena.spec.advice"
-local veena = require "veena.spec"
 
 local API = "--!veena 2\n"
 
@@ -54,6 +54,21 @@ describe("a preference", function()
     end
   end
 
+  it("holds up no repair beside a drain, for whichever partitions it never returns", function()
+    for _, condition in ipairs{ "true", "p.partition >= 3" } do
+      local layout = extend("layout", ("cost = function(_, p) while %s do end return 0 end"):format(condition))
+      local r = plan({ layout = layout }, veena.cluster(describe_fleet(24, 3)):after{ draining = { "b5" } })
+      assert.equal(3, #r.intents)
+      assert.same({ "hook_failed" }, list_codes(r.warning_details))
+    end
+  end)
+
+  it("holds up no repair if an urgency for drains too never returns", function()
+    local rebalance = extend("rebalance", 'causes = { "repair", "drain" }, urgency = function() while true do end end')
+    local c = veena.cluster(describe_fleet(24, 3)):after{ draining = { "b5" } }
+    assert.equal(3, #plan({ rebalance = rebalance }, c).intents)
+  end)
+
   it("still chooses the target of a repair among the members for which it works", function()
     local layout = extend("layout", 'cost = function(_, _, m) assert(m.id ~= "b6") return m.id == "b4" and 0 or 1 end')
     assert.equal("b4", plan({ layout = layout }, veena.cluster(describe_fleet(12, 1))).intents[1].to)
@@ -105,11 +120,14 @@ describe("every hook", function()
   end)
 
   it("of a stored goal keeps its own notes under the name `params`", function()
-    local layout = extend("layout", [[forbids = function(plan, _, m)
-      plan.params = plan.params or { disk = "hdd" }
-      return m.tags.disk == plan.params.disk
-    end]])
-    assert.equal("b1", plan({ layout = layout }, veena.cluster(describe_fleet(12))).intents[1].from)
+    for _, body in ipairs{
+      'pl.params = pl.params or { disk = "hdd" } return m.tags.disk == pl.params.disk',
+      'if pl.params==nil then pl.params={ disk = "hdd" } end return m.tags.disk == pl.params.disk',
+      '-- pl.params = is only a comment\n if not pl.params then return false end return m.tags.disk == "hdd"',
+    } do
+      local layout = extend("layout", ("forbids = function(pl, _, m) %s end"):format(body))
+      assert.equal("b1", plan({ layout = layout }, veena.cluster(describe_fleet(12))).intents[1].from)
+    end
   end)
 end)
 

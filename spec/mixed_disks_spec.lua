@@ -215,6 +215,14 @@ describe("the leaders of mixed disks", function()
     assert.same({ {}, 0 }, { report.moves, report.leader_changes })
   end)
 
+  it("stay on disks of 1 TB and 1 TiB whose capacity varies", function()
+    local brokers = settled({ 1, 1, 1, 1.0995, 1.0995, 1.0995 }, "abcabc")
+    for i = 1, 4 do
+      brokers:set("b1", { capacity = (1 - i % 2 * 0.002) * TB })
+      assert.equal(0, brokers:run({}, 100).leader_changes)
+    end
+  end)
+
   it("need no copy if the balancing goals are off while all disks are enlarged", function()
     local brokers = settled({ 1, 1, 1, 2, 2, 2 }, "abcabc")
     local safety = { rebalance = veena.shipped("rebalance", { goals = { "constraints", "capacity", "sites" } }) }

@@ -33,7 +33,7 @@ local MEMBER_NAMES = { rebalance = { ".from.", ".to.", ".source." }, liveness = 
 local function needs_format_8(pushed)
   local text = pushed.text
   if pushed.kind == "layout" then -- An older layout may keep a value of its own under that name.
-    return advice.mentions(text, "plan.params") and not advice.mentions(text, "plan.params = ")
+    return advice.mentions(text, "plan.params") and not mentions_any(text, { "plan.params =", "plan.params=" })
   end
   for _, member in ipairs(MEMBER_NAMES[pushed.kind] or {}) do
     for _, count in ipairs{ "replicas", "singles", "leads" } do

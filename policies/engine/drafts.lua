@@ -301,15 +301,16 @@ local function waits_for_bytes(need, obstacle)
   return obstacle == obstacles.IN_FLIGHT and not need.p.busy and need.cause.kind == "repair"
 end
 
----Calls `run`, and tells the hooks meanwhile if it serves a repair; see engine.RepairSearch.
----@type fun(plan: engine.Plan, need: engine.Need, run: function, ...: any): any, any
-local function run_for_need(plan, need, run, ...)
-  if not (plan.errors and need.cause.kind == "repair") then
-    return run(...)
+---Calls `run` for the need. From the queue's first repair on, the costs of a pushed layout run under a guard.
+---@type fun(plan: engine.Plan, queue: engine.Queue, need: engine.Need, run: function, subject: any): any, any
+local function run_for_need(plan, queue, need, run, subject)
+  local is_repair = need.cause.kind == "repair"
+  local first_need = queue.drafts[1] and queue.drafts[1].need or need
+  if plan.errors and (is_repair or first_need.cause.kind == "repair") then
+    plan.cost_guard = { is_repair = is_repair, spent = {} }
   end
-  plan.repair = { spent = {} }
-  local first, second = run(...)
-  plan.repair = nil
+  local first, second = run(plan, queue, subject)
+  plan.cost_guard = nil
   return first, second
 end
 
@@ -321,7 +322,7 @@ function drafts.add(plan, queue, need)
   local draft
   charge(plan.budget, 50)
   if not obstacle or waits_for_bytes(need, obstacle) then
-    draft, obstacle = run_for_need(plan, need, find_target, plan, queue, need)
+    draft, obstacle = run_for_need(plan, queue, need, find_target, need)
   end
   if not draft then
     ---@cast obstacle engine.Obstacle
@@ -445,7 +446,7 @@ local function commit(plan, queue)
   local is_short = plan.held and queue.spare == 0 and not budget.is_half_spent(plan.budget)
   local held_before = is_short and plan.held.count
   for i = 1, #list do
-    if not run_for_need(plan, list[i].need, admit, plan, queue, list[i]) then
+    if not run_for_need(plan, queue, list[i].need, admit, list[i]) then
       return false
     elseif is_short and plan.held.count > held_before and slots.free(plan) > 0 then
       break

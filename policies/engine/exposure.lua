@@ -111,13 +111,6 @@ local function read_intents(plan, list)
   return table.move(plan.intents, #list + 1, #plan.intents, #list + 1, list)
 end
 
----Before format 8 the name was free, so a stored goal may begin its own notes with `plan.params = plan.params or {}`.
----@type fun(plan: engine.Plan): boolean
-local function has_own_params(plan)
-  local cluster = plan.cluster
-  return cluster:engine_layout_mentions("plan.params = ") or cluster:engine_layout_mentions("if not plan.params ")
-end
-
 ---@type fun(plan: engine.Plan): table
 function exposure.new(plan)
   local exposed = {
@@ -132,13 +125,15 @@ function exposure.new(plan)
     permits = function(_, name, m) return permits(plan, name, m) end,
   }
   local intents = {}
+  local has_own_params = false
   plan.cluster:expose(exposed, function(_, name)
     if LIVE[name] then
       return LIVE[name](plan --[[@as engine.Placement]])
     elseif name == "intents" then
       return read_intents(plan, intents)
-    elseif name == "params" and not has_own_params(plan) then
-      exposed.params = exposed.options
+    elseif name == "params" and not has_own_params then
+      has_own_params = require("compat.own_params")(plan.cluster)
+      exposed.params = not has_own_params and exposed.options or nil
       return exposed.params
     elseif COPIED[name] then
       exposed[name] = COPIED[name](plan)

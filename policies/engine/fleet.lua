@@ -14,7 +14,9 @@ local fleet = {}
 ---@field why_empty? string why no member is eligible
 
 fleet.REPORT_S = 75 -- brokers report at least every 60 s
-fleet.NEARLY_EQUAL = 1.1 -- Disks within this factor, such as 1 TB and 1 TiB, count as equal.
+-- Disks within this factor count as equal. It is clear of common ratios, such as 1 TiB to 1 TB and 20 TB to 18 TB, so
+-- that a capacity which varies a little does not cross it.
+fleet.NEARLY_EQUAL = 1.105
 
 local ZERO_WEIGHT = 1e-18 -- stands for 0, so that counts can be divided by it
 

@@ -408,12 +408,13 @@ end
 function model.compare(plan, hook, p, a, b, from)
   local is_for_leader = hook == "leader_cost"
   local goals = is_for_leader and plan.leader_costs or plan.costs
+  local cannot_wait = is_for_leader or plan.cost_guard and plan.cost_guard.is_repair
   for i = 1, #goals do
     local cost = goals[i][hook]
     local x = cost(plan, p, a, from)
     local y = b and cost(plan, p, b, from) or 0
     -- A partition needs a leader and its repair, so a goal that fails for either member does not decide between them.
-    if x ~= y and not ((is_for_leader or plan.repair) and (x == model.FAILED_COST or y == model.FAILED_COST)) then
+    if x ~= y and not (cannot_wait and (x == model.FAILED_COST or y == model.FAILED_COST)) then
       return x - y
     end
   end

@@ -31,7 +31,7 @@ local rule_calls = {}
 ---@field set engine.RuleSet
 ---@field shown engine.RulePlan
 ---@field members table<engine.Member, table> the copies that have been made
----@field is_too_slow table<engine.Rule, boolean> the repairs of this pass no longer call its `urgency`
+---@field is_too_slow table<engine.Rule, boolean> its `urgency` has run out of work for a repair in this pass
 ---@field partition_of table<engine.RuleMove, engine.Partition> for those in `shown.moves`
 
 ---A rule's answer that a move must wait.
@@ -225,8 +225,9 @@ function rule_calls.rank(plan, need, goal)
   local urgencies = {}
   local refusal
   for i, rule in ipairs(plan.rule_calls.set.urgency[cause] or {}) do
-    local urgency, message
-    if not (cause == "repair" and plan.rule_calls.is_too_slow[rule]) then
+    local urgency
+    local message = "urgency takes too long"
+    if not plan.rule_calls.is_too_slow[rule] then
       urgency, message = call(plan, rule, "urgency", move, "number")
     end
     urgencies[i] = urgency or -math.huge

@@ -4,6 +4,7 @@
  * for the engine here, because policies may rely on all others. */
 #include <lauxlib.h>
 
+#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 
 /* Takes the limit out of the arguments, and runs `method` under it. */
@@ -53,17 +54,20 @@ static LUA_JUMPS int balances_bytes(lua_State *L)
 	return 1;
 }
 
-/* engine_layout_mentions(text) returns whether the source of the pushed layout or of one of its modules has the text.
- */
-static LUA_JUMPS int layout_mentions(lua_State *L)
+/* engine_layout_sources() returns a list with the sources of the pushed layout and of its modules. */
+static LUA_JUMPS int layout_sources(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
-	const char *text = luaL_checkstring(L, 2);
 	const struct str_map *lib = v->layout.lib;
-	bool found = v->layout.text.p && str_contains(v->layout.text, text);
-	for (size_t i = 0; lib && i < lib->count && !found; i++)
-		found = str_contains(lib->items[i].value, text);
-	lua_pushboolean(L, found);
+	lua_newtable(L);
+	if (!v->layout.text.p)
+		return 1;
+	lua_push_str(L, v->layout.text);
+	lua_rawseti(L, -2, 1);
+	for (size_t i = 0; lib && i < lib->count; i++) {
+		lua_push_str(L, lib->items[i].value);
+		lua_rawseti(L, -2, (lua_Integer)i + 2);
+	}
 	return 1;
 }
 
@@ -72,6 +76,6 @@ const luaL_Reg view_private_methods[] = {
 	{ "engine_try_rule", try_rule },
 	{ "engine_refusal", refusal },
 	{ "engine_balances_bytes", balances_bytes },
-	{ "engine_layout_mentions", layout_mentions },
+	{ "engine_layout_sources", layout_sources },
 	{ NULL, NULL },
 };

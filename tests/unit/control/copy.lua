@@ -89,7 +89,7 @@ local READS = {
 -- These write, belong to one run or to the active policies, or are the test kit's own. `random` follows from `index`.
 local NOT_READS = "log blocked unchecked expose layout call_layout try_layout hook_failed allowed random worklist " ..
 	"try_rule rule_failed check_params try_read_only reachable " ..
-	"engine_try_layout engine_try_rule engine_refusal engine_balances_bytes engine_layout_mentions " ..
+	"engine_try_layout engine_try_rule engine_refusal engine_balances_bytes engine_layout_sources " ..
 	"examined audit_part audited violation outcome apply after with report"
 
 local function walk(c)

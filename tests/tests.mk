@@ -156,7 +156,8 @@ check-extended-build upgrade \
 	$(PRE_LAYOUT_TREE:%=%/build/veenad)
 # Release 0.5.0 is the last without liveness rules and without a rollback of several policies in one request.
 PRE_RULES_TREE := $(addprefix $(OLD_DIR)/,$(call commit_of,$(word 5,$(RELEASES))))
-check-extended-build $(if $(SPEC),$(if $(findstring policy_folder,$(SPEC)),cluster),cluster): \
+check-extended-build $(if $(SPEC),$(if $(strip $(foreach w,policy_folder policy_observer simulate side_effects, \
+	$(findstring $w,$(SPEC)))),cluster),cluster): \
 	$(PRE_RULES_TREE:%=%/build/veenad)
 RELEASE_SPECS := $(call cluster_specs,release old_clients old_policies health corruption credentials)
 # The overrides let 0.1.0 build with newer compilers and either name of msgpack-c.

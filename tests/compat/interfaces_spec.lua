@@ -24,7 +24,11 @@ end
 
 local function read_metrics(node)
 	node:post("/v1/topics", { name = "t" }, 201)
-	local text, metrics = node:get("/metrics", 200).body, {}
+	local text, metrics = nil, {}
+	harness.eventually(10000, "the first pass has reported its queue", function()
+		text = node:get("/metrics", 200).body
+		return not text:find("# TYPE veena_moves_waiting") or text:find("\nveena_moves_waiting{")
+	end)
 	for name, kind in text:gmatch("# TYPE (%S+) (%S+)") do metrics[name] = kind end
 	for name, labels in text:gmatch("\n([%w_]+)(%b{})") do
 		for label in labels:gmatch('([%w_]+)="') do metrics[name .. " label " .. label] = "label" end

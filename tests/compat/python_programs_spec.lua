@@ -6,7 +6,8 @@ local release = require "cluster.release"
 local FLEET = { settings = { failover_after_s = 60 }, topics = { { name = "jobs", stateless = true, partitions = 1 } } }
 
 -- 0.6.0 did not run under eventlet or gevent.
-local THREADS = { ["0.5.0"] = { "plain", "eventlet", "gevent" }, ["0.6.0"] = { "plain" } }
+local THREADS = { ["0.5.0"] = { "plain", "eventlet", "gevent" }, ["0.6.0"] = { "plain" },
+	["0.7.0"] = { "plain", "eventlet", "gevent" } }
 
 local function run_programs(fleet, package, version, threads)
 	local command = "VEENA_URL=http://127.0.0.1:%d PYTHONPATH=%s timeout 300 /usr/bin/python3 -B "

@@ -331,14 +331,14 @@ describe("the question about a side effect", function()
 	end)
 end)
 
-describe("a dry run on the previous release", function()
-	if not release.tree then return pending(release.missing) end
+describe("a dry run on a release that cannot validate it", function()
+	if not release.pre_rules_tree then return pending(release.missing) end
 
-	harness.case("changes nothing, also through a newer follower", { start = false, auth = SERVER.auth, steady = true,
-		flags = SERVER.flags }, function(c)
+	harness.case("changes nothing, also through a newer follower #extended", { start = false, auth = SERVER.auth,
+		steady = true, flags = SERVER.flags }, function(c)
 		local new, old = c.nodes[1], c.nodes[2]
-		old.program = release.veenad
-		c.nodes[3].program = release.veenad
+		old.program = release.pre_rules_tree .. "/build/veenad"
+		c.nodes[3].program = old.program
 		c:start()
 		harness.eventually(30000, "an old server leads", function()
 			new:post("/v1/cluster/leader", { to = old.id })

@@ -87,10 +87,10 @@ describe("a user with the grant observe", function()
 		end
 	end)
 
-	if not (release.format and release.format < 7) then return pending(release.missing) end
+	if not release.pre_rules_tree then return pending(release.missing) end
 	harness.case("is told what an older server needs #extended", folder.options { start = false }, function(c)
 		local sh = folder.write(c)
-		c.nodes[1].program = release.veenad
+		c.nodes[1].program = release.pre_rules_tree .. "/build/veenad"
 		c.nodes[1]:start()
 		c:leader()
 		sh:ok("rm p/liveness.lua && echo a-long-password | veena users create review --grant observe --user-password-stdin")

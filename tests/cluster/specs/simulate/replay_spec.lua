@@ -145,9 +145,9 @@ describe("a replay", function()
 		fleet:wait("the file is gone", function() return not has_scratch_file() end)
 	end)
 
-	if not (release.format and release.format < 7) then return pending(release.missing) end
+	if not release.pre_rules_tree then return pending(release.missing) end
 	harness.case("names a server that is too old #extended", { nodes = 1, alone = true, start = false }, function(c)
-		c.nodes[1].program = release.veenad
+		c.nodes[1].program = release.pre_rules_tree .. "/build/veenad"
 		c.nodes[1]:start()
 		c:leader()
 		shell(c):exits(1, "veena simulate --since 1h", "runs a release before 0.7.0")

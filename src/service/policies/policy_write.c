@@ -397,9 +397,6 @@ static enum svc_verdict push_check(struct svc_task *t, struct store_txn *txn, st
 		*rc = svc_fleet_changes_of_push(txn, w->smoke.settings, &t->arena, &w->fleet);
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
-	/* Every server must be able to run the policy, and to log its results. */
-	if (w->smoke.format > FSM_FORMAT_1)
-		RETURN_UNLESS_OK(svc_write_require_entry(t, fsm_formats[w->smoke.format].migrate_type, a));
 	/* The list only guides a later rollback, so it must not hold up a push during an upgrade. */
 	if (!svc_write_entry_enabled(t, CMD_POLICY_PUSH_7))
 		w->body.unchanged_kinds = (struct str_list){ 0 };
@@ -407,6 +404,10 @@ static enum svc_verdict push_check(struct svc_task *t, struct store_txn *txn, st
 	const bool is_current = fsm_get_format(txn) >= FSM_FORMAT_8 || w->smoke.format >= FSM_FORMAT_8;
 	const unsigned type = is_current ? CMD_POLICY_PUSH_8 : released_push_type(w);
 
+	/* Every server must be able to run the policy, and to log its results, even if an older entry type stores it.
+	 */
+	if (w->smoke.format > (uint32_t)fsm_format_of_type(type))
+		RETURN_UNLESS_OK(svc_write_require_entry(t, fsm_formats[w->smoke.format].migrate_type, a));
 	return svc_write_add(t, txn, type, &cmd, a, rc);
 }
 

@@ -119,6 +119,18 @@ describe("a rebalance policy with rules", function()
 	end)
 
 	local HELD_BACK = { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "162" } }
+	local FORMAT_7 = { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "165" } }
+	Fleet.case("that reads a member's counts cannot be pushed in the format of 0.7.0", { servers = FORMAT_7, brokers = 1 },
+		function(fleet)
+			local template = '--!veena 2\nreturn require("shipped.rebalance").with{ name = "few", '
+				.. "may_start = function(_, move) return %s end }"
+			local function push(condition, status)
+				return fleet.node:put("/v1/policies/rebalance", { source = template:format(condition) }, status)
+			end
+			assert.equal("held_back", push("move.to.replicas < 9", 412).json.code)
+			push("move.bytes < 9", 200)
+		end)
+
 	Fleet.case("cannot be pushed in the format of 0.6.0", { servers = HELD_BACK, brokers = 1 }, function(fleet)
 		local sh = fleet.sh
 		sh:write("rules.lua", source("", "return true"))

@@ -249,8 +249,9 @@ int node_take_import(struct node *n, struct err *e)
 		rc = err_set(
 		    e, ERR_INVALID,
 		    "%s holds a restored or imported state that belongs to no cluster yet; restore only on the "
-		    "server with the lowest id in --peers and start the others empty, or start this one once with "
-		    "--bootstrap",
+		    "server with the lowest id in --peers and start the others empty, or add --bootstrap for one "
+		    "start of this one. Keep --peers, or replace --join with --peers that lists the other servers, so "
+		    "that this server can check that their cluster is no longer running",
 		    n->o.data_dir);
 	} else if (rc == 0) {
 		n->o.bootstrap = true; /* raises other_cluster if a server of the old cluster still runs */

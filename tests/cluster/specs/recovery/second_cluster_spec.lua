@@ -176,6 +176,27 @@ describe("a restored server at an address that the live cluster does not know", 
 		wait_blocked(start_with(spare, { "--join", follower:cluster_addr() }))
 	end)
 
+	harness.case("is advised to keep --peers after its removal, and is blocked by them", options(), function(c)
+		local n1, n2, n3 = table.unpack(c.nodes)
+		local sh = back_up(c)
+		n2:kill()
+		wait_leader(n1, n3)
+		sh:ok("export VEENA_URL=$N1,$N3; veena settings set min_voters=2 && veena --yes servers remove n2")
+		restore(c, n2)
+		assert.equal(2, n2:start():wait_exit(10000))
+		assert.matches("add %-%-bootstrap.*Keep %-%-peers, or replace %-%-join with %-%-peers", n2:log())
+		wait_leader(n1, n3)
+		wait_blocked(n2:start { "--bootstrap" })
+
+		-- The same flags restore the cluster once its servers have stopped.
+		n1:kill()
+		n3:kill()
+		restore(c, n2)
+		n2:start { "--bootstrap" }:wait_ready()
+		n1:wipe()
+		n1:start():wait_ready():get("/v1/topics/early?consistency=strong", 200)
+	end)
+
 	if release.veenad then
 		harness.case("is blocked by a cluster of an older release #extended", options { start = false }, function(c)
 			for i = 1, 3 do c.nodes[i].program = release.veenad end

@@ -245,6 +245,8 @@ dump.load = {
       local reviewed = review_policies(c, call, steps)
       if options["dry-run"] then
         review_side_effects(c, call, steps, reviewed)
+      else
+        guard.warn_of_lockout(c, call, { method = "PATCH", path = "/v1/topics", what = "loading", steps = steps })
       end
       return options["exit-code"] and EXIT.DRIFT or 0
     else

@@ -100,6 +100,22 @@ local function find(reviewer, c, call, request)
   return { { code = "not_reviewed", message = ("could not check %s: %s"):format(reviewer.subject, problem) } }
 end
 
+---@param effect veena.Effect
+local function warn(effect)
+  io.stdout:flush()
+  io.stderr:write("veena: warning: ", output.clean(effect.message), "\n")
+end
+
+---Warns of a lockout on standard error. It reviews no other effect, and asks no question.
+---@param c table
+---@param call table
+---@param request veena.Request
+function guard.warn_of_lockout(c, call, request)
+  for _, effect in ipairs(find(require "veena.commands.effects.lockout", c, call, request)) do
+    warn(effect)
+  end
+end
+
 ---Warns of the request's effects on standard error, and fails unless the questions that they raise are confirmed.
 ---@param c table
 ---@param call table
@@ -117,8 +133,7 @@ function guard.review(c, call, names, request)
     if effect.asks == "terminal" then
       question = output.clean(effect.message) .. "; continue?"
     else
-      io.stdout:flush()
-      io.stderr:write("veena: warning: ", output.clean(effect.message), "\n")
+      warn(effect)
     end
     if effect.asks == "person" and not question and audience.is_person() then
       question = "continue?"

@@ -245,6 +245,23 @@ local function find_blocked_servers(c)
   return blocked
 end
 
+-- A blocked server may be the reason why no other server is ready, so a failure names it too.
+---@param c table
+---@param topic string?
+---@param blocked { url: string, message: string }[]
+---@return table report
+---@return table response
+local function fetch_status(c, topic, blocked)
+  local ok, result, response = pcall(c.call, c, "GET", client.path("/v1/recovery", { topic = topic }))
+  if ok then
+    return result, response
+  end
+  for _, server in ipairs(blocked) do
+    io.stderr:write("veena: warning: ", output.clean(("%s: %s"):format(server.url, server.message)), "\n")
+  end
+  error(result, 0)
+end
+
 local function show_status(report)
   for _, server in ipairs(report.blocked_servers or {}) do
     print(output.clean(("%s: %s"):format(server.url, server.message)))
@@ -440,7 +457,7 @@ return function(verb, kit)
       if #blocked == #c.urls then
         client.fail(EXIT.FAILED, output.clean(blocked[1].message))
       end
-      local report, response = c:call("GET", client.path("/v1/recovery", { topic = call.args[1] }))
+      local report, response = fetch_status(c, call.args[1], blocked)
       local by_followers = fetch_follower_refusals(c)
       if #by_followers > 0 then
         report.refused_by_followers = by_followers

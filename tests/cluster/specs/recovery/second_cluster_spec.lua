@@ -130,6 +130,20 @@ describe("a server that is restored beside its live cluster", function()
 		assert.not_equal(n2:status().cluster_id, n1:status().cluster_id)
 	end)
 
+	harness.case("is named by the recovery status when no other server is ready", options(), function(c)
+		local n1, n2, n3 = table.unpack(c.nodes)
+		local sh = back_up(c)
+		restore(c, n1)
+		wait_blocked(n1:start())
+		for _, node in ipairs { n2, n3 } do node:kill() end
+		for _, node in ipairs { n2, n3 } do
+			node:wipe()
+			node:start()
+		end
+		local _, out = sh:start("veena --timeout 3s recovery status --url $N1,$N2,$N3 2>&1 >/dev/null || echo failed")()
+		assert.matches("n1 is blocked.*" .. WAYS_OUT .. ".*failed", out)
+	end)
+
 	harness.case("checks again after a crash during the check", options(), function(c)
 		local n1, n2, n3 = table.unpack(c.nodes)
 		back_up(c)

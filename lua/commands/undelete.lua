@@ -138,7 +138,8 @@ end
 ---@param plan table
 ---@param body { topic: string, topic_id: string }
 ---@param entries table[]?
-local function warn_of_missing_logs(plan, body, entries)
+---@param former_count integer? the partitions that the topic had when it was deleted, if that is known
+local function warn_of_missing_logs(plan, body, entries, former_count)
   local may_have_log, count, missing = {}, 0, {}
   for _, difference in ipairs(plan.differences) do
     if difference.topic_id == body.topic_id then
@@ -153,6 +154,8 @@ local function warn_of_missing_logs(plan, body, entries)
       count = math.max(count, entry.partitions or 0)
     end
   end
+  -- A newer topic or the file may have more partitions, but those had no records to lose.
+  count = math.min(count, former_count or count)
   for partition = 0, count - 1 do
     if not may_have_log[partition] then
       table.insert(missing, ("%s/%d"):format(body.topic, partition))
@@ -278,7 +281,12 @@ local function plan_undelete(c, call, report, entries)
     plan.raised = settings.list_shortfalls(topic, plan.recorded)
   end
   if adoption then
-    warn_of_missing_logs(adoption, body, entries)
+    local former_count
+    -- A restored record may be outdated, because the topic may have come back and grown since the backup.
+    if plan.recorded and report.reason == "load" then
+      former_count = plan.recorded.partitions
+    end
+    warn_of_missing_logs(adoption, body, entries, former_count)
   elseif plan.steps and plan.steps[1] and not has_guesses(report) then
     warn("%s keeps its settings, which differ from those in %s; `veena load DUMP --topic %s` applies a dump, and "
       .. "`veena dump --backup` makes one from a backup", name, file, name)

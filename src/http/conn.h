@@ -94,6 +94,10 @@ void http_conn_free(struct http_conn *c); /* closed, and its call has finished o
  * one that has sent nothing, one whose request is overdue, the longest idle one, and one that does not read its
  * response. Without those it is a watch of a client that has many, and last a member's idle connection. */
 struct http_conn *http_conn_victim(struct http_thread *t, uint64_t now_ms);
+/* A client that keeps sending a min_index from the future would hold every connection for seconds. Such reads get their
+ * 503 early while another client waits for a connection, and that response closes theirs. Evicting them instead would
+ * leave their tasks in the service, whose slots members need too. */
+void http_conn_end_index_waits(struct http_thread *t);
 /* A new connection's silence counts from when it entered the listen backlog. Otherwise silent connections would fill
  * the slots again and again, and a client after them in the backlog would wait for many such rounds. */
 void http_conn_count_backlog_time(struct http_conn *c);

@@ -12,6 +12,7 @@
 #define EVICT_REQUEST_MS 1000
 #define EVICT_IDLE_MS 250
 #define EVICT_WRITE_MS 2000
+#define EVICT_INDEX_WAIT_MS 250 /* A healthy follower applies an entry within milliseconds of the leader. */
 
 /* ---- connections ---- */
 
@@ -52,6 +53,11 @@ struct http_conn *http_conn_victim(struct http_thread *t, uint64_t now_ms)
 	if (top && top->watch_count > max / 8)
 		return http_watch_conn(top->watches.first);
 	return oldest(t, HTTP_DEADLINE_MEMBER_IDLE, EVICT_IDLE_MS, now_ms);
+}
+
+void http_conn_end_index_waits(struct http_thread *t)
+{
+	svc_end_index_waits(t->svc, EVICT_INDEX_WAIT_MS);
 }
 
 void http_conn_count_backlog_time(struct http_conn *c)

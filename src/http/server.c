@@ -200,6 +200,8 @@ static bool accept_one(struct http_thread *t)
 			struct pollfd listener = { .fd = t->server->o.listen_fd, .events = POLLIN };
 
 			t->has_waiting_client = poll(&listener, 1, 0) > 0;
+			if (t->has_waiting_client)
+				http_conn_end_index_waits(t);
 			pause_listener(t, HTTP_ACCEPT_BACKOFF_MS);
 			return false;
 		}

@@ -176,3 +176,17 @@ void svc_read_start(struct svc_task *t)
 		svc_task_wait_applied(t, t->rq.min_index, SVC_MIN_INDEX_MS);
 	}
 }
+
+void svc_end_index_waits(struct svc *s, uint64_t min_ms)
+{
+	const uint64_t now_ns = clock_mono_ns();
+
+	for (struct svc_task *t = s->waiting; t; t = t->next) {
+		const bool is_read = t->state == SVC_TASK_APPLIED && t->resume == on_read_index;
+
+		if (!is_read || t->want != t->rq.min_index || t->rq.is_of_member)
+			continue;
+		if (now_ns - t->since_ns >= min_ms * 1000000)
+			t->deadline_ms = now_ns / 1000000;
+	}
+}

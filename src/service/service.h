@@ -229,6 +229,9 @@ void svc_run(struct svc *s, const struct svc_request *rq, svc_done done, void *a
 
 /* Resume the operations whose wait has ended. */
 void svc_turn(struct svc *s, uint64_t now_ms);
+/* End the wait of each read that has waited at least `min_ms` for its min_index, unless it is a member's. The next
+ * svc_turn responds to it with 503 `behind`. */
+void svc_end_index_waits(struct svc *s, uint64_t min_ms);
 /* Last thing before the thread blocks, after wake_prepare: ends the read transaction and arms the watcher. Lowers
  * *next_ms to the next monotonic deadline. False: there is work, do not block but call svc_turn. */
 bool svc_prepare_sleep(struct svc *s, uint64_t *next_ms);

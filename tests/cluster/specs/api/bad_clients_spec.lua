@@ -84,6 +84,20 @@ describe("an application that leaks silent connections", function()
 	end)
 end)
 
+describe("an application that waits for an index from the future", function()
+	Fleet.case("gives up its connections to other clients", { servers = servers(1, 32, PASSWORD) }, function(fleet, c)
+		bad_clients.set_up(c)
+		-- These fill the connections eight times, which takes 24 seconds if each read waits for its full time.
+		bad_clients.start(c, "stall", 256, "/v1/topics?min_index=99999999")
+		fleet.sh:ok("veena --timeout 15s topics", "noisy")
+
+		bad_clients.start(c, "list", 64, "/v1/topics?min_index=99999999")
+		fleet:add_datanodes { "b1", "b2" }
+		fleet.sh:ok("veena topics create t --partitions 1 --replicas 2")
+		fleet:wait("in sync", "t", 2)
+	end)
+end)
+
 describe("watchers that stop reading their initial state", function()
 	Fleet.case("do not keep a broker or a dump waiting", { servers = servers(1, 2048, PASSWORD) }, function(fleet, c)
 		bad_clients.set_up(c)

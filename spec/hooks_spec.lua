@@ -63,10 +63,26 @@ describe("a preference", function()
     end
   end)
 
-  it("holds up no repair if an urgency for drains too never returns", function()
-    local rebalance = extend("rebalance", 'causes = { "repair", "drain" }, urgency = function() while true do end end')
+  it("holds up no repair if an urgency never returns for a drain", function()
     local c = veena.cluster(describe_fleet(24, 3)):after{ draining = { "b5" } }
-    assert.equal(3, #plan({ rebalance = rebalance }, c).intents)
+    for _, causes in ipairs{ '"repair", "drain"', '"drain"' } do
+      local rule = ("causes = { %s }, urgency = function() while true do end end"):format(causes)
+      local rebalance = extend("rebalance", rule)
+      assert.equal(3, #plan({ rebalance = rebalance }, c).intents)
+    end
+  end)
+
+  it("holds up no repair beside a drain while a rule holds other repairs", function()
+    local policies = { layout = extend("layout", "cost = function() while true do end end"),
+      rebalance = extend("rebalance", 'causes = { "repair" }, may_start = function(plan) return #plan.moves < 1 end') }
+    assert.equal(1, #plan(policies, veena.cluster(describe_fleet(24, 3)):after{ draining = { "b5" } }).intents)
+  end)
+
+  it("that is too slow for the repairs still lets a drain go on", function()
+    local policies = { layout = extend("layout", "cost = function() for _ = 1, 700000 do end return 0 end"),
+      rebalance = extend("rebalance", 'causes = { "repair" }, may_start = function() return false end') }
+    local r = plan(policies, veena.cluster(describe_fleet(24, 2)):after{ draining = { "b5" } })
+    assert.same({ "b5", "hook_failed" }, { r.intents[1].from, r.warning_details[1].code })
   end)
 
   it("still chooses the target of a repair among the members for which it works", function()
@@ -123,6 +139,8 @@ describe("every hook", function()
     for _, body in ipairs{
       'pl.params = pl.params or { disk = "hdd" } return m.tags.disk == pl.params.disk',
       'if pl.params==nil then pl.params={ disk = "hdd" } end return m.tags.disk == pl.params.disk',
+      'if not pl.params then pl.params, pl.seen = { disk = "hdd" }, {} end return m.tags.disk == pl.params.disk',
+      'local s = pl s["params"] = s.params or { disk = "hdd" } return m.tags.disk == s.params.disk',
       '-- pl.params = is only a comment\n if not pl.params then return false end return m.tags.disk == "hdd"',
     } do
       local layout = extend("layout", ("forbids = function(pl, _, m) %s end"):format(body))

@@ -2,15 +2,29 @@
 -- Up to 0.7.0, a goal's `plan` had no field `params`, so a stored goal may keep notes of its own under that name. It
 -- begins them with `plan.params = plan.params or {}`, and must still find the field nil. Only its source shows that.
 
----Returns true if the source assigns to the field `params` of a function's first parameter, outside a comment.
+---`before` is the line up to the field, which is at `at`.
+---@type fun(source: string, at: integer, before: string): boolean
+local function is_assigned(source, at, before)
+  if source:find("^%.params%s*=[^=]", at) then
+    return true
+  end
+  local begins_statement = not before:find("[=({,]%s*[%w_]*$")
+  return begins_statement and source:find("^%.params *,[%w_., ]+=[^=]", at) ~= nil
+end
+
+---Returns true if the source may assign to the field `params` of anything but the layout itself. A doubt counts as yes:
+---a new goal then fails at its push, whereas a stored one would change its meaning in silence.
 ---@type fun(source: string): boolean
 local function assigns_params(source)
+  if source:find('"params"', 1, true) or source:find("'params'", 1, true) then
+    return true
+  end
   local at = source:find(".params", 1, true)
   while at do
-    if source:find("^%.params%s*=[^=]", at) then
-      local line = source:sub(math.max(1, at - 120), at - 1):match("[^\n]*$")
-      local name = not line:find("--", 1, true) and line:match("[%w_]+$")
-      if name and (name == "plan" or source:find("function[%s%w_.]*%(%s*" .. name .. "%s*[,)]")) then
+    local before = source:sub(math.max(1, at - 120), at - 1):match("[^\n]*$")
+    if not before:find("--", 1, true) and is_assigned(source, at, before) then
+      local name = before:match("[%w_]*$")
+      if name ~= "layout" and not source:find("\nreturn " .. name .. "%s*$") then
         return true
       end
     end

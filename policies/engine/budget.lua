@@ -11,6 +11,7 @@ local budget = {}
 ---@field work number what is left of the current allowance. Any module may read it.
 ---@field spent number the work of the earlier allowances
 ---@field refunded number the work of successful searches, which was given back
+---@field beside_repairs? number in a step that has a repair, the instructions left for the preferences of other moves
 
 local ALLOWANCE <const> = 3000000   -- for one step of a rebalance, or for one placement
 local PASS_LIMIT <const> = 32000000 -- After this, the remaining goals wait for the next pass.
@@ -50,6 +51,29 @@ end
 ---@type fun(account: engine.Budget): boolean
 function budget.is_pass_half_spent(account)
   return account.spent > PASS_LIMIT / 2
+end
+
+---Notes that the step has a repair. A preference that never returns for another of its moves would exhaust the
+---sandbox's budget, and take the repair with it. So those calls share a limit, which is well within that budget.
+---@type fun(account: engine.Budget)
+function budget.protect_repairs(account)
+  account.beside_repairs = account.beside_repairs or PASS_LIMIT / 2
+end
+
+---@type fun(account: engine.Budget)
+function budget.end_step(account)
+  account.beside_repairs = nil
+end
+
+---Calls a preference through the view's private method `try`, within that limit. Returns the results of `try`.
+---@type fun(account: engine.Budget, cluster: table, try: function, ...: any): integer, any, boolean
+function budget.try_beside_repairs(account, cluster, try, ...)
+  if account.beside_repairs < 1 then
+    return 0, "it takes too long, so repairs go on without it", true
+  end
+  local spent, result, has_failed = try(cluster, account.beside_repairs, ...)
+  account.beside_repairs = account.beside_repairs - spent
+  return spent, result, has_failed
 end
 
 ---Starts a new allowance.

@@ -301,16 +301,15 @@ local function waits_for_bytes(need, obstacle)
   return obstacle == obstacles.IN_FLIGHT and not need.p.busy and need.cause.kind == "repair"
 end
 
----Calls `run` for the need. From the queue's first repair on, the costs of a pushed layout run under a guard.
+---Calls `run`, and tells the hooks meanwhile if it serves a repair; see engine.RepairSearch.
 ---@type fun(plan: engine.Plan, queue: engine.Queue, need: engine.Need, run: function, subject: any): any, any
 local function run_for_need(plan, queue, need, run, subject)
-  local is_repair = need.cause.kind == "repair"
-  local first_need = queue.drafts[1] and queue.drafts[1].need or need
-  if plan.errors and (is_repair or first_need.cause.kind == "repair") then
-    plan.cost_guard = { is_repair = is_repair, spent = {} }
+  if need.cause.kind == "repair" then
+    budget.protect_repairs(plan.budget)
+    plan.repair = plan.errors and { spent = {} }
   end
   local first, second = run(plan, queue, subject)
-  plan.cost_guard = nil
+  plan.repair = nil
   return first, second
 end
 

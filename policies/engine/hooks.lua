@@ -16,13 +16,12 @@ local hooks = {}
 ---@field selective_goals engine.Goal[] the goals of a pushed layout that have `applies`
 ---@field errors? engine.Errors set for a pushed layout
 ---@field first_error? string
----@field cost_guard? engine.CostGuard set while a need is served in a step that has a repair
+---@field repair? engine.RepairSearch set while a repair looks for its target, under a pushed layout
 ---@field shortcuts? engine.Shortcuts owned by shortcuts.lua
 
----A preference must not hold a repair back. So a `cost` fails once it has taken a whole allowance for one need, before
----it can exhaust the budget of the pass. If that need is a repair, a `cost` that fails does not decide its target.
----@class engine.CostGuard
----@field is_repair boolean
+---A preference must not hold a repair back. A `cost` that fails for a repair, or takes a whole allowance for one, does
+---not decide its target.
+---@class engine.RepairSearch
 ---@field spent table<engine.Goal, number> the instructions of each goal's `cost`
 
 local HOOK_WORK = 100 -- of a call, besides the instructions that the sandbox counts in a pushed layout
@@ -129,21 +128,27 @@ local function call_protected(plan, hook, ...)
   return result, has_failed
 end
 
----Calls the `cost` of the goal `plan.called`. Once that has taken too long, this step does not call it again.
+---Calls the `cost` of the goal `plan.called`. Once that has taken too long for a repair, no other repair calls it.
 ---@type fun(plan: engine.Plan, hook: function, ...: any): any, boolean
 local function call_cost(plan, hook, ...)
-  local guard = plan.cost_guard
-  if not guard then
+  local repair = plan.repair
+  if not plan.budget.beside_repairs then
     return call_protected(plan, hook, ...)
+  elseif not repair then
+    local cluster = plan.cluster
+    local spent, result, has_failed =
+      budget.try_beside_repairs(plan.budget, cluster, cluster.engine_try_layout, hook, plan.exposed, ...)
+    charge(plan.budget, HOOK_WORK + spent)
+    return result, has_failed
   end
   local goal = plan.called --[[@as engine.Goal]]
   if goal.is_too_slow then
     return "it takes too long, so repairs go on without it", true
   end
-  local before = guard.spent[goal] or 0
+  local before = repair.spent[goal] or 0
   local spent, result, has_failed = plan.cluster:engine_try_layout(budget.ALLOWANCE - before, hook, plan.exposed, ...)
-  guard.spent[goal] = before + spent
-  if guard.spent[goal] < budget.ALLOWANCE then
+  repair.spent[goal] = before + spent
+  if repair.spent[goal] < budget.ALLOWANCE then
     charge(plan.budget, HOOK_WORK + spent)
   else
     goal.is_too_slow = true
@@ -279,7 +284,7 @@ local function wrap(plan, goal, hook, name, how, check, neutral)
     local member = name == "accepts" and b or a
     local present = name == "leader_cost" and p.leader or b
     local problem = describe_error(name, p, member, result, expected)
-    if name == "cost" and plan.cost_guard and plan.cost_guard.is_repair then
+    if name == "cost" and plan.repair then
       plan.errors.add(plan, goal, problem, nil, nil, name)
       return model.FAILED_COST
     end

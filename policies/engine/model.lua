@@ -408,7 +408,7 @@ end
 function model.compare(plan, hook, p, a, b, from)
   local is_for_leader = hook == "leader_cost"
   local goals = is_for_leader and plan.leader_costs or plan.costs
-  local cannot_wait = is_for_leader or plan.cost_guard and plan.cost_guard.is_repair
+  local cannot_wait = is_for_leader or plan.repair
   for i = 1, #goals do
     local cost = goals[i][hook]
     local x = cost(plan, p, a, from)

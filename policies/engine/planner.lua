@@ -352,6 +352,7 @@ local function run_step(plan, goal, position, run, is_transfers, cause)
     end
   end
   plan.plans_transfers = nil
+  budget.end_step(plan.budget)
 end
 
 ---Replaces lost, dead and stalled replicas, returns replicas to their pool, and empties the draining members. The dead

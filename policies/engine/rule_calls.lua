@@ -158,6 +158,9 @@ local function call(plan, rule, hook, move, expected)
   if hook == "urgency" and move.cause == "repair" then
     spent, result, has_failed = plan.cluster:engine_try_rule(budget.RESERVE, rule[hook], calls.shown, move)
     calls.is_too_slow[rule] = spent >= budget.RESERVE
+  elseif hook == "urgency" and plan.budget.beside_repairs then
+    spent, result, has_failed =
+      budget.try_beside_repairs(plan.budget, plan.cluster, plan.cluster.engine_try_rule, rule[hook], calls.shown, move)
   else
     spent, result, has_failed, reason = plan.cluster:try_rule(rule[hook], calls.shown, move)
   end
@@ -225,9 +228,8 @@ function rule_calls.rank(plan, need, goal)
   local urgencies = {}
   local refusal
   for i, rule in ipairs(plan.rule_calls.set.urgency[cause] or {}) do
-    local urgency
-    local message = "urgency takes too long"
-    if not plan.rule_calls.is_too_slow[rule] then
+    local urgency, message
+    if not (cause == "repair" and plan.rule_calls.is_too_slow[rule]) then
       urgency, message = call(plan, rule, "urgency", move, "number")
     end
     urgencies[i] = urgency or -math.huge

@@ -105,7 +105,7 @@ local function read_logins(c, call)
     return body.logins
   end
   local status = failure and failure.answer and failure.answer.status
-  if call.options["dry-run"] or (status ~= 403 and status ~= 404) then
+  if call.options["dry-run"] or call.options["exit-code"] or (status ~= 403 and status ~= 404) then
     error(failure, 0)
   end
   return {}

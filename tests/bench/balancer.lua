@@ -39,8 +39,9 @@ for brokers in (PARTS:find("fleets") and SIZES or ""):gmatch("%d+") do
 		for _, row in ipairs(compare.run(fleet, { "growth", "drain", "rule", "slow_rule" })) do
 			print_row(fleet, row)
 		end
-		-- Realistic brokers need a pass for every copy, so these fleets have fewer partitions.
-		fleet = { brokers = brokers, partitions = 21 * math.min(brokers, 40), disks = disks, seeds = 1 }
+		-- Realistic brokers need a pass for every copy, so these fleets have fewer partitions, and large ones one seed.
+		fleet = { brokers = brokers, partitions = 21 * math.min(brokers, 40), disks = disks,
+			seeds = brokers <= 12 and SEEDS or 1 }
 		for _, row in ipairs(compare.run(fleet, { "removal", "replacement" })) do
 			print_row(fleet, row)
 		end

@@ -80,7 +80,7 @@ static void test_cache_follows_random_changes(void **state)
 	cache.fsm = world.fsm;
 	for (uint32_t i = 0; i < MEMBERS; i++) {
 		add_broker(ids[i]);
-		members[i] = (struct survey_member){ str_of(ids[i]), S("x"), 1 + i % 3, 1, 1 };
+		members[i] = (struct survey_member){ str_of(ids[i]), S("x"), 1 + i % 3, 1, 1, 1 };
 	}
 	for (int step = 1; step <= 1500; step++) {
 		applied += change_topic(str_of(ids[rand_below(&dice, TOPICS)])) == 0;
@@ -167,7 +167,7 @@ static void check_large_survey(unsigned topics, unsigned round_ms)
 	cache.fsm = world.fsm;
 	for (uint32_t i = 0; i < MEMBERS; i++) {
 		add_broker(ids[i]);
-		members[i] = (struct survey_member){ str_of(ids[i]), S(""), 1 + i % 3, 1, 1 };
+		members[i] = (struct survey_member){ str_of(ids[i]), S(""), 1 + i % 3, 1, 1, 1 };
 	}
 	for (unsigned i = 0; i < many; i++) {
 		const struct str topic = many_name(name, sizeof(name), i);

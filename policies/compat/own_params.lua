@@ -16,8 +16,12 @@ end
 ---a new goal then fails at its push, whereas a stored one would change its meaning in silence.
 ---@type fun(source: string): boolean
 local function assigns_params(source)
-  if source:find('"params"', 1, true) or source:find("'params'", 1, true) then
-    return true
+  for _, quoted in ipairs{ '"params"', "'params'" } do
+    -- As in `plan["params"] = {}`, or in `remember(plan, "params")`.
+    if source:find(quoted, 1, true)
+      and (source:find(quoted .. "%]%s*=[^=]") or source:find("%([%w_]+,%s*" .. quoted)) then
+      return true
+    end
   end
   local at = source:find(".params", 1, true)
   while at do

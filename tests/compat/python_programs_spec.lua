@@ -5,9 +5,9 @@ local release = require "cluster.release"
 
 local FLEET = { settings = { failover_after_s = 60 }, topics = { { name = "jobs", stateless = true, partitions = 1 } } }
 
--- 0.6.0 did not run under eventlet or gevent.
+-- 0.6.0 did not run under eventlet or gevent, and the programs for 0.7.0 need one of them.
 local THREADS = { ["0.5.0"] = { "plain", "eventlet", "gevent" }, ["0.6.0"] = { "plain" },
-	["0.7.0"] = { "plain", "eventlet", "gevent" } }
+	["0.7.0"] = { "eventlet", "gevent" } }
 
 local function run_programs(fleet, package, version, threads)
 	local command = "VEENA_URL=http://127.0.0.1:%d PYTHONPATH=%s timeout 300 /usr/bin/python3 -B "

@@ -32,8 +32,7 @@ static void add_dead_removal(struct entry_builder *b)
 	const struct cmd_member_register m = { .id = id,
 		                               .addr = STR_LIT("h:1"),
 		                               .session = STR_LIT("cccccccccccccccc") };
-	entry_builder_add(b, CMD_BROKER_REGISTER,
-	                  &(struct cmd_broker_register){ .member = &m, .features = BROKER_PROTOCOL_3, .lease_ms = 1 });
+	entry_builder_add(b, CMD_MEMBER_REGISTER, &m); /* A lease would still be active in the same entry. */
 	entry_builder_add(b, CMD_MEMBER_DEAD, &(struct cmd_name){ id });
 	entry_builder_add(b, CMD_MEMBER_REMOVE_DEAD, &(struct cmd_member_remove_dead){ .id = id, .at = 1 });
 }

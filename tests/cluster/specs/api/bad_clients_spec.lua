@@ -43,16 +43,24 @@ describe("an application that leaks watches", function()
 			datanodes = 2, topics = { { name = "t", partitions = 2, replicas = 2 } } }, function(fleet, c)
 			local node = fleet.node
 			bad_clients.set_up(c)
+			local function wait_for_watchers(count)
+				fleet:wait(count .. " watchers", function() return metric(node, "veena_watchers") == count end)
+			end
+			local function count_displaced() return metric(node, 'veena_watch_closed_total{reason="overloaded"}') end
+			wait_for_watchers(2)
 			assert.is_nil(find_reason(node, "connections_low"))
 			local stop = bad_clients.start(c, "leak", 200, target)
 			assert.matches(holder .. " holds 1%d%d$", find_reason(node, "connections_low").message)
 			assert.is_true(metric(node, ('veena_http_top_client_connections{client="%s"}'):format(holder)) > 100)
 
+			-- A new partition starts in sync, so only the displaced watch shows that b3 has opened its own.
 			fleet:add_datanodes { "b3" }
+			fleet:wait("b3 takes a watch slot", function() return count_displaced() >= 1 end)
 			node:post("/v1/topics", { name = "late", partitions = 1, replicas = 3 }, 201)
 			fleet:wait("in sync", "late", 3)
+			wait_for_watchers(112) -- every slot
 			fleet.sh:ok("veena dump", '"name":"late"')
-			assert.is_true(metric(node, 'veena_watch_closed_total{reason="overloaded"}') >= 2)
+			assert.is_true(count_displaced() >= 2)
 			stop()
 			fleet:wait("the alarm ends", function() return not find_reason(node, "connections_low") end)
 		end)

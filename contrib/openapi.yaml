@@ -5617,6 +5617,7 @@ components:
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }
         index: { type: integer, format: int64, minimum: 0 }
         lease_ms: { type: integer, format: int64, minimum: 0 }
+        max_copy_rate: { type: integer, format: int64, minimum: 0 }
         placeable: { type: boolean }
         recovery: { $ref: "#/components/schemas/recovery_notice" }
         revoked_index: { type: integer, format: int64, minimum: 0 }
@@ -6259,6 +6260,7 @@ components:
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }
         index: { type: integer, format: int64, minimum: 0 }
         lease_ms: { type: integer, format: int64, minimum: 0 }
+        max_copy_rate: { type: integer, format: int64, minimum: 0 }
         member:
           type: object
           nullable: true
@@ -6896,6 +6898,10 @@ components:
           type: integer
           description: "The time without a heartbeat before a partition's leader is replaced, or a follower leaves the in-sync set"
           format: int64
+        max_copy_rate:
+          type: integer
+          description: "The most bytes per second that one broker receives for moves, on top of the partitions' own writes; 0 means no limit"
+          format: int64
         max_disk:
           type: number
           description: "The share of its reported capacity above which a broker's disk counts as full"
@@ -6965,6 +6971,13 @@ components:
           format: int64
           maximum: 3600
           minimum: 1
+          nullable: true
+        max_copy_rate:
+          type: integer
+          description: "The most bytes per second that one broker receives for moves, on top of the partitions' own writes; 0 means no limit"
+          format: int64
+          maximum: 1000000000000
+          minimum: 0
           nullable: true
         max_disk:
           type: number

@@ -56,7 +56,10 @@ settings.set = {
       local default = name and spec.fleet_defaults[name:gsub("-", "_")]
       local number = type(default) == "string" and (value == '""' and "" or value) or default and tonumber(value)
         or not default and value and (math.tointeger(tonumber(value)) or options.integer(name, value))
-      if not name or (value ~= "" and not number) then
+      if name and name:find("^max.copy.rate$") and value ~= "" and not number then
+        client.fail(EXIT.USAGE, ("settings set: invalid rate %q; expected bytes per second, such as 20MB/s, or 0 for "
+          .. "no limit"):format(value))
+      elseif not name or (value ~= "" and not number) then
         client.fail(EXIT.USAGE, ("settings set: invalid argument %q; expected NAME=NUMBER, or a duration such as "
           .. "dead_after_s=2m"):format(word))
       end

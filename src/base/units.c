@@ -39,9 +39,14 @@ static uint64_t size_scale(struct str word)
 	return scale;
 }
 
+static bool is_copy_rate(const char *name)
+{
+	return strstr(name, "copy_rate") || strstr(name, "copy-rate");
+}
+
 static struct unit unit_of(const char *name)
 {
-	if (strstr(name, "bytes"))
+	if (strstr(name, "bytes") || is_copy_rate(name))
 		return (struct unit){ true, 1 };
 	const char *last = name + strlen(name);
 	while (last > name && last[-1] != '-' && last[-1] != '_')
@@ -86,8 +91,20 @@ static bool add_term(struct str *text, bool is_size, uint64_t *total)
 	       !__builtin_add_overflow(*total, fraction, total);
 }
 
+/* Network speeds are given in bits, as in "100Mb/s". Reading that as bytes would allow eight times as much. */
+static bool counts_bits(struct str rate)
+{
+	return rate.len >= 2 && rate.p[rate.len - 1] == 'b' && isupper((unsigned char)rate.p[rate.len - 2]);
+}
+
 bool units_parse(const char *name, struct str text, uint64_t *out)
 {
+	if (is_copy_rate(name)) {
+		if (text.len > 2 && memcmp(text.p + text.len - 2, "/s", 2) == 0)
+			text.len -= 2;
+		if (counts_bits(text))
+			return false;
+	}
 	if (u64_parse(text, out))
 		return true;
 	const struct unit unit = unit_of(name);
@@ -105,5 +122,7 @@ const char *units_describe(const char *name)
 	const struct unit unit = unit_of(name);
 	if (!unit.scale)
 		return NULL;
+	if (is_copy_rate(name))
+		return "bytes per second, such as 20MB/s";
 	return unit.is_size ? "a size such as 4GiB" : "a duration such as 30s or 7d";
 }

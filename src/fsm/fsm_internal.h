@@ -167,7 +167,8 @@ MUST_CHECK int fsm_run_command(struct apply *a, unsigned type, const void *comma
 typedef int fsm_command_fn(struct apply *a, const void *command);
 fsm_command_fn *fsm_command_of(unsigned type); /* NULL: known, not carried out by this release */
 
-fsm_command_fn fsm_setting_set, fsm_setting_set_2, fsm_setting_set_3, fsm_migrate_to_2, fsm_migrate_to_3;
+fsm_command_fn fsm_setting_set, fsm_setting_set_2, fsm_setting_set_3, fsm_setting_set_8;
+fsm_command_fn fsm_migrate_to_2, fsm_migrate_to_3;
 fsm_command_fn fsm_migrate_to_4, fsm_migrate_to_5, fsm_migrate_to_6, fsm_migrate_to_7, fsm_migrate_to_8;
 fsm_command_fn fsm_fleet_settings_set, fsm_cause;
 

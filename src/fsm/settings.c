@@ -1,4 +1,5 @@
-/* Settings: types 76, 90 and 112. A row of x_settings is a name and a decimal number; what is not patched has none. */
+/* Settings: types 76, 90, 112 and 168. A row of x_settings is a name and a decimal number; what is not patched has
+ * none. */
 #include "fsm/settings.h"
 
 #include <inttypes.h>
@@ -85,7 +86,9 @@ enum command_type fsm_setting_command(enum fsm_setting s)
 {
 	if (s <= FSM_SETTING_REPLICA_LAG)
 		return CMD_SETTING;
-	return s <= FSM_SETTING_MAX_PARTITIONS ? CMD_SETTING_2 : CMD_SETTING_3;
+	if (s <= FSM_SETTING_MAX_PARTITIONS)
+		return CMD_SETTING_2;
+	return s <= FSM_SETTING_MOVE_STALL_S ? CMD_SETTING_3 : CMD_SETTING_8;
 }
 
 static int set(struct apply *a, enum command_type type, const struct cmd_setting *c)
@@ -120,4 +123,9 @@ int fsm_setting_set_2(struct apply *a, const void *command)
 int fsm_setting_set_3(struct apply *a, const void *command)
 {
 	return set(a, CMD_SETTING_3, command);
+}
+
+int fsm_setting_set_8(struct apply *a, const void *command)
+{
+	return set(a, CMD_SETTING_8, command);
 }

@@ -16,6 +16,9 @@
 
 struct fsm;
 
+/* In bytes per second. The API and the rules refuse a lower limit, which is nearly always a number without its unit. */
+#define COPY_RATE_MIN 1000
+
 /* Name in the API, least, most, default. New ones go at the end. */
 #define FSM_SETTING_MAP(X)                                                                                             \
 	X(MAX_MOVES, "max_moves", 0, 1000, 8)                          /* partitions moved at a time */                \
@@ -28,7 +31,8 @@ struct fsm;
 	X(DEFAULT_PARTITIONS, "default_partitions", 3, 4096, 3)        /* of a topic created without a count */        \
 	X(MAX_PARTITIONS, "max_partitions", 3, 4096, 108)              /* of one topic */                              \
 	X(MAX_TRANSFERS, "max_transfers", 1, 1000, 256)                /* leadership transfers in one plan */          \
-	X(MOVE_STALL_S, "move_stall_s", 1, 86400, 60)                  /* time that a move may make no progress */
+	X(MOVE_STALL_S, "move_stall_s", 1, 86400, 60)                  /* time that a move may make no progress */     \
+	X(MAX_COPY_RATE, "max_copy_rate", 0, 1000000000000, 0)         /* bytes a second into one broker */
 
 enum fsm_setting {
 #define FSM_SETTING_ENUM(id, word, least, most, value) FSM_SETTING_##id,

@@ -104,6 +104,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_MIGRATE_7] = fsm_migrate_to_7,
 	[CMD_MIGRATE_8] = fsm_migrate_to_8,
 	[CMD_SETTING_3] = fsm_setting_set_3,
+	[CMD_SETTING_8] = fsm_setting_set_8,
 	[CMD_FLEET_SETTINGS] = fsm_fleet_settings_set,
 	[CMD_POLICY_PUSH_4] = fsm_policy_push_4,
 	[CMD_POLICY_PUSH_5] = fsm_policy_push_4,

@@ -8,7 +8,8 @@
 /* In the order of the bits of enum broker_feature. */
 static const char *const feature_names[] = { "lease",        "min_in_sync", "fencing",     "log_ends",
 	                                     "byte_offsets", "load",        "protocol_3",  "early_handover",
-	                                     "protocol_4",   "progress",    "quorum_acks", "protocol_6" };
+	                                     "protocol_4",   "progress",    "quorum_acks", "protocol_6",
+	                                     "copy_rate" };
 
 uint32_t broker_features_parse(const struct str_list *names)
 {

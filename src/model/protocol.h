@@ -18,6 +18,7 @@ enum broker_feature {
 	BROKER_PROGRESS = 1 << 9,       /* It reports the progress of slow work, so its silence means a stall. */
 	BROKER_QUORUM_ACKS = 1 << 10,   /* It acknowledges before all in-sync replicas have a write. */
 	BROKER_PROTOCOL_6 = 1 << 11,    /* It follows the rules of release 0.6.0. */
+	BROKER_COPY_RATE = 1 << 12,     /* It obeys max_copy_rate. */
 };
 #define BROKER_FEATURES_OF_FORMAT_3 (BROKER_PROTOCOL_4 - 1u)
 #define BROKER_FEATURES_OF_FORMAT_2 (BROKER_PROTOCOL_3 - 1u)

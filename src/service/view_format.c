@@ -60,6 +60,7 @@ static const struct {
 	{ SVC_VIEW_FORMAT_6, "evidence", "slow_link kept_out" },
 	{ SVC_VIEW_FORMAT_6, "slow", "peer" },
 	{ SVC_VIEW_FORMAT_6, "set_aside", "trials" },
+	{ SVC_VIEW_FORMAT_7, "settings", "max_copy_rate" },
 };
 
 /* The values that the released commands know, and the safe replacement for any other. */
@@ -147,9 +148,10 @@ static bool is_kept(const struct filter *f, const struct shape *s, struct str ke
 /* The commands of 0.1.0 and 0.2.0 look alike. That of 0.1.0 loads any setting. */
 bool svc_command_knows_setting(uint32_t client_format, struct str name)
 {
-	const struct filter f = { .level = client_format == FSM_FORMAT_3 ? SVC_VIEW_FORMAT_3 : SVC_VIEW_FORMAT_2 };
+	const struct filter f = { .level = client_format >= FSM_FORMAT_3 ? (enum svc_view_level)client_format
+		                                                         : SVC_VIEW_FORMAT_2 };
 
-	return client_format >= FSM_FORMAT_4 || is_kept(&f, find_shape(STR_LIT("settings")), name);
+	return client_format >= FSM_FORMAT_NEWEST || is_kept(&f, find_shape(STR_LIT("settings")), name);
 }
 
 static bool copy_value(struct filter *f, enum json_event first, struct str key, const struct shape *s);

@@ -113,7 +113,8 @@ return {
 	drain = "replicas_total:uint replicas_left:uint bytes_total?:uint bytes_left?:uint",
 	member_list = "members:member[]",
 	whoami = "user? admin:bool",
-	session = "session heartbeat_ms:uint dead_after_ms:uint lease_ms?:uint revoked_index?:uint index:uint +server_addrs",
+	session = "session heartbeat_ms:uint dead_after_ms:uint lease_ms?:uint revoked_index?:uint index:uint "
+		.. "max_copy_rate?:uint +server_addrs",
 	server_addrs = "servers?:string[]",
 	registration = "member:member~ cluster_id +recovery_terms registration?:uint features?:string[] +session",
 	member_state = "status:(alive,dead) draining:bool placeable:bool +recovery_terms +session",

@@ -2,6 +2,7 @@
  * leader responds. */
 
 #include "service/fleet.h"
+#include "service/members/copy_rate.h"
 #include "service/status/layout.h"
 #include "service/write.h"
 
@@ -118,6 +119,14 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 			return false;
 		}
 	}
+	const struct opt_i64 *rate = value_of(t->data, FSM_SETTING_MAX_COPY_RATE);
+
+	if (rate->set && rate->value > 0 && rate->value < COPY_RATE_MIN) {
+		svc_fail(a, 400, "bad_field", "max_copy_rate",
+		         "max_copy_rate: counts bytes per second, and must be at least %d, or 0 for no limit",
+		         COPY_RATE_MIN);
+		return false;
+	}
 	return parse_fleet(t, a);
 }
 
@@ -131,6 +140,21 @@ static int64_t planned(const struct svc_task *t, enum fsm_setting s)
 	return v->null ? t->svc->shared->flags[s] : svc_setting(t->svc->shared, s);
 }
 
+static int warn_of_copy_rate(struct svc_task *t)
+{
+	const struct opt_i64 *rate = value_of(t->data, FSM_SETTING_MAX_COPY_RATE);
+	const struct fsm_members *members;
+	struct err e;
+
+	if (!rate->set || rate->value == 0)
+		return 0;
+	const int rc = fsm_reader_members(&t->svc->reader, &members, &e);
+
+	if (rc == 0)
+		svc_warn_of_ignored_copy_rate(t, members);
+	return rc;
+}
+
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	for (int i = 0; i < FSM_SETTING_COUNT; i++) {
@@ -141,6 +165,9 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 			RETURN_UNLESS_OK(svc_write_add(t, txn, fsm_setting_command((enum fsm_setting)i), &cmd, a, rc));
 	}
 	RETURN_UNLESS_OK(add_fleet(t, txn, a, rc));
+	*rc = warn_of_copy_rate(t);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
 	if (!svc_write_is_empty(t) &&
 	    planned(t, FSM_SETTING_DEAD_AFTER_S) * 1000 < 2 * planned(t, FSM_SETTING_MEMBER_HEARTBEAT_MS)) {
 		svc_fail(a, 400, "bad_field", "dead_after_s",

@@ -92,7 +92,7 @@ static struct svc_change describe_commands(const void *bytes, size_t len, bool w
 		return (struct svc_change){ STR_LIT(""), str_of(unknown_row.text), false };
 	while (entry_next(&view, &at, &c)) {
 		/* Each setting is a command of its own, and there are few of them. */
-		const bool is_setting = c.type == CMD_SETTING || c.type == CMD_SETTING_2 || c.type == CMD_SETTING_3;
+		const bool is_setting = command_info(c.type) && command_info(c.type)->payload == &cmd_setting_type;
 
 		if (shown[c.type] == SHOWN_PER_TYPE) {
 			summaries[roles[c.type]].omitted++;

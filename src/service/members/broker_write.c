@@ -12,6 +12,7 @@
 #include "fsm/recovery/recovery.h"
 #include "service/auth/logins.h"
 #include "service/members/claims.h"
+#include "service/members/copy_rate.h"
 #include "service/members/heartbeat_wait.h"
 #include "service/members/legacy_brokers.h"
 #include "service/members/lost_logs.h"
@@ -211,6 +212,7 @@ static void put_terms(struct svc_task *t, struct str id, raft_index index, struc
 	const bool may_serve = svc_put_recovery_terms(t, txn, id, w);
 
 	json_field_u64(w, "lease_ms", granted && may_serve ? wr->timing.lease_ms : 0);
+	svc_put_copy_rate(t->svc, id, w);
 	svc_put_server_addrs(t->svc, w);
 }
 

@@ -40,6 +40,7 @@ struct incident *incident_new(const struct incident_options *o)
 	in->o = *o;
 	in->w.out = &in->response;
 	in->events.flags = o->flags;
+	in->events.command_format = o->command_format;
 	in->events.w.out = &in->event_list;
 	in->outcome.dead_marks.out = &in->dead_marks;
 	return in;

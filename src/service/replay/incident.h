@@ -16,7 +16,8 @@
 
 struct incident_options {
 	struct node *node;
-	const int64_t *flags; /* the values of the settings that are not stored */
+	const int64_t *flags;    /* the values of the settings that are not stored */
+	uint32_t command_format; /* that of a `veena` command, which rejects later settings; 0 for any other client */
 	uint64_t since_ms, until_ms;
 	raft_index last_index; /* committed */
 };
@@ -53,6 +54,7 @@ struct incident_events {
 	struct json_writer w; /* inside an array */
 	size_t count;
 	const int64_t *flags;
+	uint32_t command_format;
 	raft_index first_index;
 	struct buf times; /* uint64_t Unix ms of each entry from `first_index` on */
 };

@@ -200,6 +200,7 @@ static const struct {
 	{ 167, "policy push",
 	  "version kinds lib? author note? params? settings? replaced_settings? engines? repair_params? "
 	  "unchanged_kinds? format?" },
+	{ 168, "setting of format 8", "name value?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

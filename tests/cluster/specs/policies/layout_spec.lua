@@ -413,7 +413,7 @@ end)
 describe("a watch", function()
 	harness.case("sends a released command only the settings that it can load", options(1), function(c)
 		local node = c:leader()
-		node:patch("/v1/settings", { max_moves = 3, move_stall_s = 500, site_tag = "zone" }, 200)
+		node:patch("/v1/settings", { max_moves = 3, move_stall_s = 500, site_tag = "zone", max_copy_rate = 1000000 }, 200)
 		local function names(client, format)
 			local headers, found = harness.as("admin:a long password"), {}
 			headers["X-Veena-Client"], headers["X-Veena-Format"] = client, format
@@ -425,8 +425,10 @@ describe("a watch", function()
 		end
 		assert.equal("max_moves", names("veena"))
 		assert.equal("max_moves move_stall_s", names("veena", 3))
-		for _, all in ipairs { names(), names(nil, 3), names("veena", 4) } do
-			assert.equal("max_moves move_stall_s site_tag", all)
+		assert.equal("max_moves move_stall_s site_tag", names("veena", 4))
+		assert.equal("max_moves move_stall_s site_tag", names("veena", 7))
+		for _, all in ipairs { names(), names(nil, 3), names("veena", 8) } do
+			assert.equal("max_copy_rate max_moves move_stall_s site_tag", all)
 		end
 	end)
 end)

@@ -5,6 +5,8 @@ local release = require "cluster.release"
 local shell = require "cluster.shell"
 
 local CLUSTER = { faults = true, flags = { "--min-voters", "2" } }
+-- An election on a busy machine would make the healthy servers stale for a moment too.
+local STEADY = { faults = true, steady = true, flags = CLUSTER.flags }
 local WARNING = "warning: found no server that is up to date"
 local READS = { "veena topics", "veena --json topics get late", "veena dump", "veena -e 'print(topic\"late\".name)'",
 	"(timeout 5 veena watch --initial topics || true) | grep -m1 late" }
@@ -38,20 +40,20 @@ local function check_reads_move_on(c, stale, leader)
 end
 
 describe("a read", function()
-	harness.case("leaves a removed server", CLUSTER, function(c)
+	harness.case("leaves a removed server", STEADY, function(c)
 		local leader, removed = c:leader(), c:follower()
 		leader:delete("/v1/cluster/servers/" .. removed.id, 204)
 		wait_for_header(removed, "the server is removed", function(h) return h["x-veena-stale"] end)
 		check_reads_move_on(c, removed, leader)
 	end)
 
-	harness.case("leaves an isolated server", CLUSTER, function(c)
+	harness.case("leaves an isolated server", STEADY, function(c)
 		local leader, isolated = c:leader(), c:follower()
 		c:isolate(isolated, true)
 		check_reads_move_on(c, isolated, leader)
 	end)
 
-	harness.case("leaves a server whose disk hangs, although it hears the leader", CLUSTER, function(c)
+	harness.case("leaves a server whose disk hangs, although it hears the leader", STEADY, function(c)
 		local leader, hung = c:leader(), c:follower()
 		hung:faults { sync = "h" }
 		leader:post("/v1/topics", { name = "first", partitions = 1, replicas = 1 }, 201)
@@ -106,8 +108,8 @@ describe("a read", function()
 end)
 
 describe("a read from servers of the last release #extended", function()
-	harness.case("leaves a removed one, and warns if it is the only one", { start = false, flags = CLUSTER.flags },
-		function(c)
+	harness.case("leaves a removed one, and warns if it is the only one", { start = false, steady = true,
+		flags = CLUSTER.flags }, function(c)
 		for _, node in ipairs(c.nodes) do node.program = release.veenad end
 		c:start()
 		local leader, removed = c:leader(), c:follower()

@@ -68,6 +68,7 @@ describe("a server that is restored beside its live cluster", function()
 		local late = harness.as("late:not in the backup")
 		local cluster_id = n2:status().cluster_id
 		restore(c, n1)
+		wait_leader(n2, n3)
 		assert.matches(cluster_id .. ".*" .. WAYS_OUT, wait_blocked(n1:start()))
 
 		for _, response in ipairs {
@@ -103,6 +104,7 @@ describe("a server that is restored beside its live cluster", function()
 		local n1, n2, n3 = table.unpack(c.nodes)
 		back_up(c)
 		restore(c, n1)
+		wait_leader(n2, n3)
 		local reason = wait_blocked(n1:start())
 		for _, node in ipairs { n1, n2, n3 } do node:kill() end
 		assert.equal(reason, wait_blocked(n1:start()))
@@ -124,6 +126,7 @@ describe("a server that is restored beside its live cluster", function()
 		local sh = Fleet.build(c).sh
 		sh:ok("veena --cacert ca.pem backup backup")
 		restore(c, n1)
+		wait_leader(n2, c.nodes[3])
 		wait_blocked(start_with(n1, { "--bootstrap" }))
 		n1:stop()
 		start_with(n1, { "--bootstrap", "--allow-second-cluster" }):wait_ready()
@@ -134,6 +137,7 @@ describe("a server that is restored beside its live cluster", function()
 		local n1, n2, n3 = table.unpack(c.nodes)
 		local sh = back_up(c)
 		restore(c, n1)
+		wait_leader(n2, n3)
 		wait_blocked(n1:start())
 		for _, node in ipairs { n2, n3 } do node:kill() end
 		for _, node in ipairs { n2, n3 } do
@@ -218,6 +222,7 @@ describe("a restored server at an address that the live cluster does not know", 
 			c.nodes[4]:stop()
 			restore(c, c.nodes[1])
 			c.nodes[1].program = nil
+			wait_leader(c.nodes[2], c.nodes[3])
 			wait_blocked(start_with(c.nodes[1], { "--bootstrap" }))
 		end)
 	end

@@ -20,6 +20,13 @@ static bool may_displace(const struct http_holder *newcomer, const struct http_h
 	return newcomer->kind == HTTP_HOLDER_MEMBER || newcomer->watch_count + 1 < top->watch_count;
 }
 
+/* `veena dump` shares its holder with the `veena watch` commands that the same operator has left running, and takes a
+ * slot from them. The displaced command resumes without asking for the initial state, so it cannot take one back. */
+static bool may_displace_own(const struct http_conn *c)
+{
+	return c->holder->kind == HTTP_HOLDER_COMMAND && c->call.rq.initial && c->holder->watch_count > FEW_WATCHES;
+}
+
 /* A client that does not read would not see the last line, and would keep its connection for longer. */
 static void displace(struct http_watch *w)
 {
@@ -42,6 +49,10 @@ bool http_watch_make_room(struct http_conn *c, struct svc_answer *a)
 
 	if (top && may_displace(c->holder, top)) {
 		displace(top->watches.first); /* If the client leaks watches, its oldest is no longer in use. */
+		return true;
+	}
+	if (may_displace_own(c)) {
+		displace(c->holder->watches.first);
 		return true;
 	}
 	svc_fail(a, 503, "overloaded", NULL, "too many watchers on this node; try another node");

@@ -76,6 +76,22 @@ describe("an application that leaks watches", function()
 	end)
 end)
 
+describe("leaked `veena watch` commands", function()
+	for _, case in ipairs { { "with logins", PASSWORD }, { "without logins" } } do
+		Fleet.case("do not keep the same user's dump out, " .. case[1], { servers = servers(1, 32, case[2]),
+			topics = { { name = "t" } } }, function(fleet, c)
+			local headers = c.credentials and harness.as(c.credentials) or {}
+			headers["X-Veena-Client"] = "veena"
+			local leaked = {}
+			for i = 1, 28 do leaked[i] = assert(stream.open(fleet.node, "domains=topics", nil, headers)) end
+			-- A watch that resumes is still refused. Otherwise the commands would displace each other for ever.
+			fleet.node:get("/v1/watch?since=1", 503, headers)
+			fleet.sh:ok("veena dump", '"name":"t"')
+			leaked[1]:wait(10000, "the oldest watch ends", function(event) return event.code == "overloaded" end)
+		end)
+	end
+end)
+
 describe("an application that leaks silent connections", function()
 	Fleet.case("is named, and keeps no member or operator out", { servers = servers(1, 64, PASSWORD) }, function(fleet, c)
 		bad_clients.set_up(c)

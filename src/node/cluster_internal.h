@@ -129,6 +129,7 @@ struct node_join {
 	uint64_t next_ms;
 	uint64_t next_nag_ms;
 	uint64_t leaderless_ms; /* since when; 0 = a leader is known */
+	uint64_t removed_ms;    /* when the notice below arrived */
 	bool removed;           /* the leader said so */
 	bool knew_leader;       /* since the start */
 	bool asked;             /* since the start */

@@ -161,8 +161,10 @@ static uint64_t quiet_until(struct node *n)
 	if (n->view.leader != 0) {
 		j->leaderless_ms = 0;
 		j->knew_leader = true;
-		if (is_member(n))
-			j->removed = false; /* added anew */
+		/* A removed follower does not get the entry that removes it, and remembers its leader for an election
+		 * timeout. Only a message that follows the notice shows that it was added again. */
+		if (is_member(n) && n->view.contact_ms > j->removed_ms)
+			j->removed = false;
 		return UINT64_MAX;
 	}
 	if (j->leaderless_ms == 0)
@@ -252,6 +254,7 @@ void node_join_on_frame(struct node *n, const struct node_event *ev)
 void node_join_note_removed(struct node *n, const char *told_by)
 {
 	n->join.removed = true;
+	n->join.removed_ms = n->now;
 	log_warn("node.removed", "told_by=%s remedy=\"stop it; or add it again: veena servers add %s %s\"", told_by,
 	         n->o.id, n->o.cluster_addr);
 }

@@ -440,7 +440,10 @@ static void test_removed_server_stays_out(void **state)
 	const raft_term term = world_status(w, leader).term;
 	assert_int_equal(remove_server(w, leader, 3, ""), 0);
 	assert_int_equal(world_status(w, leader).conf.count, 3);
-	world_until(w, world_status(w, 3).removed);
+	/* It never gets the entry that removes it, and must believe the notice while it still knows its leader. */
+	world_run(w, 20);
+	assert_true(world_status(w, 3).removed);
+	assert_string_not_equal(world_status(w, 3).leader, "");
 	world_run(w, 5000);
 	world_stop(w, 3);
 	world_start(w, 3); /* it has forgotten that it was told */

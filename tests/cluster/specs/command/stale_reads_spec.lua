@@ -44,6 +44,7 @@ describe("a read", function()
 		local leader, removed = c:leader(), c:follower()
 		leader:delete("/v1/cluster/servers/" .. removed.id, 204)
 		wait_for_header(removed, "the server is removed", function(h) return h["x-veena-stale"] end)
+		assert.matches("was removed", removed:get("/readyz", 503).json.error) -- It has not waited for a timeout.
 		check_reads_move_on(c, removed, leader)
 	end)
 

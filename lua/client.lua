@@ -370,9 +370,30 @@ local function search_current(c, method, path, stale)
   return nil, best
 end
 
+---Sends a request other than a GET, and leaves each stale server that refuses its login.
+---@param c table
+---@param method string
+---@param path string
+---@param body string?
+---@return table response
+local function send_change(c, method, path, body)
+  local response = send(c, method, path, body)
+  for _ = 2, failover.count(c) do
+    if not staleness.may_lack_login(response) then
+      break
+    end
+    c:leave_node()
+    response = send(c, method, path, body)
+  end
+  return response
+end
+
 -- One request. Returns the answer, with its method; every refusal and failure is an error with an exit code.
 -- A read prefers a server that is current, and warns if there is none.
 function client:send(method, path, body)
+  if method ~= "GET" then
+    return send_change(self, method, path, body)
+  end
   local answer = send(self, method, path, body)
   if not is_stale_read(path, answer) then
     return answer

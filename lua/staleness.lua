@@ -27,6 +27,13 @@ function staleness.is_stale(headers)
     or contact_ms > CONTACT_MAX_MS
 end
 
+---A stale server does not know a new token or password. It has done nothing, so another server can get the request.
+---@param response table
+---@return boolean
+function staleness.may_lack_login(response)
+  return response.status == 401 and staleness.is_stale(response.headers)
+end
+
 ---Returns whichever has applied more: `best`, or the server that the client has just read from.
 ---@param best staleness.Read?
 ---@param c table

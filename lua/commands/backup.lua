@@ -8,6 +8,7 @@ local json = require "veena.json"
 local offline = require "veena.offline"
 local output = require "veena.output"
 local progress = require "veena.progress"
+local staleness = require "veena.staleness"
 local term = require "veena.term"
 
 local BARRIER_FOR_S = 15 -- an election takes one or two
@@ -17,12 +18,15 @@ local SILENCE_S = 600 -- A server copies its database before it sends the first 
 -- leader says so at once, and soon has another.
 local function catch_up(c)
   local until_time, failed = term.monotonic() + BARRIER_FOR_S, 0
+  local refused_logins = 0
   while true do
     c:check_timeout()
     local answer, _, problem = c:exchange("POST", "/v1/barrier")
     failed = answer and 0 or failed + 1
     if answer and answer.status == 200 then
       return true
+    elseif answer and staleness.may_lack_login(answer) and refused_logins + 1 < c:count_addresses() then
+      refused_logins = refused_logins + 1
     elseif answer and answer.status ~= 503 then
       c:refuse(answer)
     elseif term.monotonic() >= until_time and answer then

@@ -194,7 +194,7 @@ function watch.follow(c, query, on_event, on_restart)
     elseif response and may_yield_snapshot(query, response) then
       state.refused = response
     elseif response and response.status ~= 200 then
-      local may_be_unknown = response.status == 401 and staleness.is_stale(response.headers)
+      local may_be_unknown = staleness.may_lack_login(response)
       c:refuse(response, response.status == 503 or not response.headers["x-veena-node"]
         or may_be_unknown and state.failed_nodes + 1 < c:count_addresses())
       state.refused = response

@@ -25,6 +25,14 @@ static bool is_stale_read(const struct http_call *call, const struct svc_answer 
 	return !is_confirmed && !svc_is_current(call->thread->svc);
 }
 
+/* A stale server does not know a new token or password, so its refusal of a login shows that, on a write too. */
+static bool has_leader_headers(const struct http_call *call, const struct svc_answer *a)
+{
+	if (call->verb == HTTP_VERB_GET)
+		return call->rq.grant != SVC_GRANT_NONE;
+	return a->status == 401 && is_stale_read(call, a);
+}
+
 static void put_answer(struct http_conn *c, const struct svc_answer *a, bool is_head, bool shows_leader, bool is_stream)
 {
 	struct http_thread *t = c->thread;
@@ -195,7 +203,7 @@ void http_conn_respond(struct http_call *call, struct svc_answer *a)
 		begin_stream(c, a);
 		return;
 	}
-	put_answer(c, a, call->is_head, call->verb == HTTP_VERB_GET && call->rq.grant != SVC_GRANT_NONE, false);
+	put_answer(c, a, call->is_head, has_leader_headers(call, a), false);
 	http_call_clear(call);
 	c->in_off += c->scan.end + c->body_len;
 	if (c->closing)

@@ -108,6 +108,37 @@ describe("a read", function()
 	end)
 end)
 
+describe("a login that a stale server does not know", function()
+	harness.case("is tried at the other servers, by a write and a backup too",
+		{ steady = true, auth = "secret-password", flags = CLUSTER.flags }, function(c)
+		local leader, removed = c:leader(), c:follower()
+		leader:delete("/v1/cluster/servers/" .. removed.id, 204)
+		wait_for_header(removed, "the server is removed", function(h) return h["x-veena-stale"] end)
+		local token = leader:post("/v1/tokens", { username = "admin" }, 201).json.token
+		local function catch_up()
+			for _, node in ipairs(c.nodes) do
+				if node ~= removed then node:get("/v1/topics?consistency=strong", 200) end
+			end
+		end
+		catch_up()
+		local sh = shell_from(c, removed)
+		sh:write("token", token)
+		sh.variables = sh.variables .. " VEENA_TOKEN_FILE=token"
+		sh:ok("veena topics create new --partitions 5 --dry-run", "would")
+		sh:ok("veena topics create new --partitions 5")
+		assert.equal(5, leader:get("/v1/topics/new", 200).json.partitions)
+		sh:ok("veena topics", "NAME")
+		assert.not_matches("warning", sh:ok("veena backup file"))
+
+		sh:ok("veena --yes tokens revoke $(cat token)")
+		catch_up()
+		for _, line in ipairs { "veena topics create other", "veena backup file2" } do
+			sh:exits(1, line, "unauthenticated")
+			sh:exits(1, line .. " --url " .. url_of(removed), "unauthenticated")
+		end
+	end)
+end)
+
 describe("a read from servers of the last release #extended", function()
 	harness.case("leaves a removed one, and warns if it is the only one", { start = false, steady = true,
 		flags = CLUSTER.flags }, function(c)

@@ -1,11 +1,12 @@
--- Prints what the balancer of the last release and of this build do to ordinary fleets. PART=fleets or PART=large
--- selects a table, and SIZES='6 12' the fleets. docs/contributing/benchmarks.md has the method.
+-- Prints what the balancer of the last release and of this build do to ordinary fleets. PART='plans copies large'
+-- selects rows, and SIZES='6 12' and DISKS=equal the fleets. docs/contributing/benchmarks.md has the method.
 
 local compare = require "compat.plans.compare"
 local release = require "cluster.release"
 
-local PARTS = os.getenv("PART") or "fleets large"
+local PARTS = os.getenv("PART") or "plans copies large"
 local SIZES = os.getenv("SIZES") or "6 12 30 99"
+local DISKS = os.getenv("DISKS") or "equal mixed"
 local SEEDS = tonumber(os.getenv("SEEDS")) or 4
 local CPU_RATIO = 1.1
 
@@ -32,18 +33,23 @@ print("| Brokers | Disks | Event | Moves | GB | Leader changes | Spread of bytes
 	"| CPU, s | Missed |")
 print(("|---"):rep(11) .. "|")
 
-for brokers in (PARTS:find("fleets") and SIZES or ""):gmatch("%d+") do
+local function print_rows(fleet, events)
+	for _, row in ipairs(compare.run(fleet, events)) do
+		print_row(fleet, row)
+	end
+end
+
+for brokers in SIZES:gmatch("%d+") do
 	brokers = tonumber(brokers)
-	for _, disks in ipairs{ "equal", "mixed" } do
-		local fleet = { brokers = brokers, partitions = 70 * math.min(brokers, 60), disks = disks, seeds = SEEDS }
-		for _, row in ipairs(compare.run(fleet, { "growth", "drain", "rule", "slow_rule" })) do
-			print_row(fleet, row)
+	for disks in DISKS:gmatch("%a+") do
+		if PARTS:find("plans") then
+			print_rows({ brokers = brokers, partitions = 70 * math.min(brokers, 60), disks = disks, seeds = SEEDS },
+				{ "growth", "drain", "rule", "slow_rule" })
 		end
 		-- Realistic brokers need a pass for every copy, so these fleets have fewer partitions, and large ones one seed.
-		fleet = { brokers = brokers, partitions = 21 * math.min(brokers, 40), disks = disks,
-			seeds = brokers <= 12 and SEEDS or 1 }
-		for _, row in ipairs(compare.run(fleet, { "removal", "replacement" })) do
-			print_row(fleet, row)
+		if PARTS:find("copies") then
+			print_rows({ brokers = brokers, partitions = 21 * math.min(brokers, 40), disks = disks,
+				seeds = brokers <= 12 and SEEDS or 1 }, { "removal", "replacement" })
 		end
 	end
 end

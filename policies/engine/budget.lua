@@ -12,6 +12,10 @@ local budget = {}
 ---@field spent number the work of the earlier allowances
 ---@field refunded number the work of successful searches, which was given back
 ---@field beside_repairs? number in a step that has a repair, the instructions left for the preferences of other moves
+---@field is_too_slow table<table, boolean> the goals and rules whose preference has run out of work for a repair
+
+---By goal or rule, the instructions that its preference has taken for one repair.
+---@alias engine.RepairWork table<table, number>
 
 local ALLOWANCE <const> = 3000000   -- for one step of a rebalance, or for one placement
 local PASS_LIMIT <const> = 32000000 -- After this, the remaining goals wait for the next pass.
@@ -24,7 +28,7 @@ budget.RESERVE = ALLOWANCE / 2
 
 ---@return engine.Budget
 function budget.new()
-  return { work = ALLOWANCE, spent = 0, refunded = 0 }
+  return { work = ALLOWANCE, spent = 0, refunded = 0, is_too_slow = {} }
 end
 
 ---@param account engine.Budget
@@ -65,15 +69,35 @@ function budget.end_step(account)
   account.beside_repairs = nil
 end
 
----Calls a preference through the view's private method `try`, within that limit. Returns the results of `try`.
----@type fun(account: engine.Budget, cluster: table, try: function, ...: any): integer, any, boolean
-function budget.try_beside_repairs(account, cluster, try, ...)
-  if account.beside_repairs < 1 then
-    return 0, "it takes too long, so repairs go on without it", true
+---Calls a `cost` or an `urgency` in a step that has a repair, and charges its instructions. A preference must not hold
+---a repair back, so it fails once it has taken a whole allowance for one, and the later repairs do not call it.
+---@param account engine.Budget
+---@param owner table the goal or the rule
+---@param repair engine.RepairWork? nil if the call is for another move
+---@param cluster table
+---@param try function the view's private method that calls a hook within a limit
+---@param ... any the hook and its arguments
+---@return any result the hook's, or else the message of its error
+---@return boolean has_failed
+function budget.try_preference(account, owner, repair, cluster, try, ...)
+  local before = repair and repair[owner] or 0
+  local limit = repair and ALLOWANCE - before or account.beside_repairs
+  if limit < 1 or repair and account.is_too_slow[owner] then
+    return "it takes too long, so repairs go on without it", true
   end
-  local spent, result, has_failed = try(cluster, account.beside_repairs, ...)
-  account.beside_repairs = account.beside_repairs - spent
-  return spent, result, has_failed
+  local spent, result, has_failed = try(cluster, limit, ...)
+  if not repair then
+    account.beside_repairs = limit - spent
+  elseif spent < limit then
+    repair[owner] = before + spent
+  else
+    account.is_too_slow[owner] = true
+    budget.extend(account, before) -- The other needs get that work back.
+    repair[owner] = nil
+    return result, has_failed
+  end
+  account.work = account.work - spent
+  return result, has_failed
 end
 
 ---Starts a new allowance.

@@ -301,12 +301,12 @@ local function waits_for_bytes(need, obstacle)
   return obstacle == obstacles.IN_FLIGHT and not need.p.busy and need.cause.kind == "repair"
 end
 
----Calls `run`, and tells the hooks meanwhile if it serves a repair; see engine.RepairSearch.
+---Calls `run`, and tells the hooks meanwhile if it serves a repair; see budget.try_preference.
 ---@type fun(plan: engine.Plan, queue: engine.Queue, need: engine.Need, run: function, subject: any): any, any
 local function run_for_need(plan, queue, need, run, subject)
   if need.cause.kind == "repair" then
     budget.protect_repairs(plan.budget)
-    plan.repair = plan.errors and { spent = {} }
+    plan.repair = plan.errors and {}
   end
   local first, second = run(plan, queue, subject)
   plan.repair = nil

@@ -36,7 +36,6 @@ local goals = {}
 ---@field is_own? boolean it has hooks from a pushed layout
 ---@field own_forbids? function `forbids` as a pushed layout has written it
 ---@field has_hooks? boolean
----@field is_too_slow? boolean see engine.RepairSearch
 ---@field held_topics? table<string, string> by topic, the error of `applies`
 ---@field listed? engine.Sample[] the result of `suspects` in this decision
 ---@field forbids_holder? engine.ReplicaHook for a goal of 0.3.0, whose `forbids` concerns only targets

@@ -16,13 +16,8 @@ local hooks = {}
 ---@field selective_goals engine.Goal[] the goals of a pushed layout that have `applies`
 ---@field errors? engine.Errors set for a pushed layout
 ---@field first_error? string
----@field repair? engine.RepairSearch set while a repair looks for its target, under a pushed layout
+---@field repair? engine.RepairWork set while a repair looks for its target, under a pushed layout
 ---@field shortcuts? engine.Shortcuts owned by shortcuts.lua
-
----A preference must not hold a repair back. A `cost` that fails for a repair, or takes a whole allowance for one, does
----not decide its target.
----@class engine.RepairSearch
----@field spent table<engine.Goal, number> the instructions of each goal's `cost`
 
 local HOOK_WORK = 100 -- of a call, besides the instructions that the sandbox counts in a pushed layout
 local ITEMS_CHECKED = 100 -- of a list; checking all suspects of a large cluster would use up the budget
@@ -128,33 +123,17 @@ local function call_protected(plan, hook, ...)
   return result, has_failed
 end
 
----Calls the `cost` of the goal `plan.called`. Once that has taken too long for a repair, no other repair calls it.
+---Calls the `cost` of the goal `plan.called`.
 ---@type fun(plan: engine.Plan, hook: function, ...: any): any, boolean
 local function call_cost(plan, hook, ...)
-  local repair = plan.repair
   if not plan.budget.beside_repairs then
     return call_protected(plan, hook, ...)
-  elseif not repair then
-    local cluster = plan.cluster
-    local spent, result, has_failed =
-      budget.try_beside_repairs(plan.budget, cluster, cluster.engine_try_layout, hook, plan.exposed, ...)
-    charge(plan.budget, HOOK_WORK + spent)
-    return result, has_failed
   end
+  local cluster = plan.cluster
   local goal = plan.called --[[@as engine.Goal]]
-  if goal.is_too_slow then
-    return "it takes too long, so repairs go on without it", true
-  end
-  local before = repair.spent[goal] or 0
-  local spent, result, has_failed = plan.cluster:engine_try_layout(budget.ALLOWANCE - before, hook, plan.exposed, ...)
-  repair.spent[goal] = before + spent
-  if repair.spent[goal] < budget.ALLOWANCE then
-    charge(plan.budget, HOOK_WORK + spent)
-  else
-    goal.is_too_slow = true
-    budget.extend(plan.budget, before) -- The other needs get that work back.
-  end
-  return result, has_failed
+  charge(plan.budget, HOOK_WORK)
+  return budget.try_preference(plan.budget, goal, plan.repair, cluster, cluster.engine_try_layout, hook, plan.exposed,
+    ...)
 end
 
 ---@type fun(plan: engine.Plan, hook: function)

@@ -31,7 +31,6 @@ local rule_calls = {}
 ---@field set engine.RuleSet
 ---@field shown engine.RulePlan
 ---@field members table<engine.Member, table> the copies that have been made
----@field is_too_slow table<engine.Rule, boolean> its `urgency` has run out of work for a repair in this pass
 ---@field partition_of table<engine.RuleMove, engine.Partition> for those in `shown.moves`
 
 ---A rule's answer that a move must wait.
@@ -45,7 +44,7 @@ local MEMBER_WORK = 600
 function rule_calls.new(plan, set)
   local shown = { cluster = plan.cluster, now = math.floor(plan.now), params = set.params, moves = {},
     transfers = {} }
-  return { set = set, shown = shown, members = {}, partition_of = {}, is_too_slow = {} }
+  return { set = set, shown = shown, members = {}, partition_of = {} }
 end
 
 ---@type fun(map: table?): table
@@ -154,17 +153,18 @@ end
 ---@type fun(plan: engine.Plan, rule: engine.Rule, hook: string, move: engine.RuleMove, expected: string): any, any
 local function call(plan, rule, hook, move, expected)
   local calls = plan.rule_calls --[[@as engine.RuleCalls]]
-  local spent, result, has_failed, reason
-  if hook == "urgency" and move.cause == "repair" then
-    spent, result, has_failed = plan.cluster:engine_try_rule(budget.RESERVE, rule[hook], calls.shown, move)
-    calls.is_too_slow[rule] = spent >= budget.RESERVE
-  elseif hook == "urgency" and plan.budget.beside_repairs then
-    spent, result, has_failed =
-      budget.try_beside_repairs(plan.budget, plan.cluster, plan.cluster.engine_try_rule, rule[hook], calls.shown, move)
+  local cluster = plan.cluster
+  local is_repair = move.cause == "repair"
+  local result, has_failed, reason
+  if hook == "urgency" and (is_repair or plan.budget.beside_repairs) then
+    result, has_failed = budget.try_preference(plan.budget, rule, is_repair and {} or nil, cluster,
+      cluster.engine_try_rule, rule[hook], calls.shown, move)
   else
-    spent, result, has_failed, reason = plan.cluster:try_rule(rule[hook], calls.shown, move)
+    local spent
+    spent, result, has_failed, reason = cluster:try_rule(rule[hook], calls.shown, move)
+    budget.charge(plan.budget, spent)
   end
-  budget.charge(plan.budget, budget.CALL_WORK + spent)
+  budget.charge(plan.budget, budget.CALL_WORK)
   if has_failed then
     return nil, report_error(plan, rule, hook, move, tostring(result))
   elseif type(result) ~= expected or result ~= result then
@@ -228,10 +228,7 @@ function rule_calls.rank(plan, need, goal)
   local urgencies = {}
   local refusal
   for i, rule in ipairs(plan.rule_calls.set.urgency[cause] or {}) do
-    local urgency, message
-    if not (cause == "repair" and plan.rule_calls.is_too_slow[rule]) then
-      urgency, message = call(plan, rule, "urgency", move, "number")
-    end
+    local urgency, message = call(plan, rule, "urgency", move, "number")
     urgencies[i] = urgency or -math.huge
     if not urgency and cause ~= "repair" and not is_handing_over(plan, need.from) then
       refusal = { rule = rule.name, reason = message }

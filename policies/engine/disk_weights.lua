@@ -8,6 +8,12 @@ local fleet = require "engine.fleet"
 
 local disk_weights = {}
 
+---The members that share the leaderships, as the pass has found them.
+---@class engine.WeighedDisks
+---@field members engine.Member[]
+---@field classes engine.Member[][] those whose disks are known; see `classify`
+---@field unknown engine.Member[] the others
+
 -- A weight is a multiple of this fraction of the smallest disk. Some file systems report a capacity that varies a
 -- little, which must not pass a leadership back and forth.
 local STEP <const> = 1 / 8
@@ -124,32 +130,31 @@ local function list_sharing(plan)
   return members
 end
 
----Sets the weights for a pass, and `has_mixed_disks`.
+---Sets the weights for a pass, `weighed_disks` and `has_mixed_disks`.
 ---@type fun(plan: engine.Plan)
 function disk_weights.read(plan)
   local members = list_sharing(plan)
-  if fleet.has_mixed_disks(members, find_capacity) then
-    plan.has_mixed_disks = true
-    weigh(members)
-  end
+  local classes, unknown = weigh(members)
+  plan.weighed_disks = { members = members, classes = classes, unknown = unknown }
+  plan.has_mixed_disks = classes[2] ~= nil
 end
 
 ---Keeps the balance of leaders from acting on disks that are unknown, as they are after an election. Returns true if a
 ---report that is due may change the shares.
----@type fun(plan: engine.Plan): boolean
-function disk_weights.guess_missing(plan)
-  local members = list_sharing(plan)
+---@type fun(weighed: engine.WeighedDisks): boolean
+function disk_weights.guess_missing(weighed)
+  local classes = weighed.classes
+  local unknown = weighed.unknown
   local is_report_due = false
-  for _, m in ipairs(members) do
-    if m.unreported and m.eligible and not find_capacity(m) then
+  for _, m in ipairs(unknown) do
+    if m.unreported and m.eligible then
       is_report_due = true
     end
   end
-  if not (is_report_due or plan.has_mixed_disks) then
+  if not (is_report_due or classes[2]) then
     return false
   end
-  local classes, unknown = weigh(members)
-  local seem_equal = not classes[2] and hold_alike(members)
+  local seem_equal = not classes[2] and hold_alike(weighed.members)
   if seem_equal and not classes[1] then
     return false
   elseif not is_report_due then -- These members report no disk at all, so they count as small ones.

@@ -9,6 +9,7 @@ local fleet = {}
 ---@field fleet_size integer the number of members, with those that a shortlist leaves out
 ---@field weighted boolean the weights differ
 ---@field has_mixed_disks? boolean the effective weights follow the disks, and differ
+---@field weighed_disks? engine.WeighedDisks set if a rebalance follows the disks
 ---@field lacks_sites boolean some eligible members have no site, but most do
 ---@field are_workers? boolean see fleet.is_of_workers
 ---@field why_empty? string why no member is eligible
@@ -40,13 +41,14 @@ function fleet.set_weights(eligible, weight_of)
   return uneven
 end
 
----Returns true if the known capacities are not all nearly equal. By default, only current reports count.
----@type fun(members: engine.Member[], capacity_of: (fun(m: engine.Member): number?)?): boolean
-function fleet.has_mixed_disks(members, capacity_of)
+---Returns true if the reported capacities are not all nearly equal. Most placements need to know no more than that, and
+---so save the work of disk_weights.lua.
+---@type fun(members: engine.Member[]): boolean
+function fleet.has_mixed_disks(members)
   local least = math.huge
   local most = 0.0
   for i = 1, #members do
-    local capacity = members[i].capacity or capacity_of and capacity_of(members[i])
+    local capacity = members[i].capacity
     if capacity and capacity > 0 then
       if capacity < least then
         least = capacity

@@ -331,7 +331,7 @@ local function balance_leaders(plan)
     return
   end
   local state = { obstacle_of = {} }
-  local awaits_report = fleet.may_follow_disks(plan) and require("engine.disk_weights").guess_missing(plan)
+  local awaits_report = plan.weighed_disks and require("engine.disk_weights").guess_missing(plan.weighed_disks)
   survey.with_thin_slices(plan, count_thin_slices(plan), function()
     for pool in search.rotate(plan, plan.pools) do
       search.fill_slots(plan, function() return even_out(plan, state, pool) end)

@@ -25,6 +25,20 @@ local function mentions_any(text, words)
   return false
 end
 
+-- A policy that logs whether the engine leaves the field `plan.params` to the layout.
+local OWN_PARAMS = [[--!veena 2
+return { plan = function(cluster)
+  print(require("compat.own_params")(cluster))
+  return {}
+end }]]
+
+---@param layout userdata
+---@return boolean
+local function has_own_params(layout)
+  local c = veena.cluster{ members = { { id = "b1" } } }
+  return veena.try(veena.policy{ source = OWN_PARAMS }, c, { layout = layout }).logs[1] == "true"
+end
+
 -- By kind, how a rule usually names a member.
 local MEMBER_NAMES = { rebalance = { ".from.", ".to.", ".source." }, liveness = { "member." } }
 
@@ -33,7 +47,7 @@ local MEMBER_NAMES = { rebalance = { ".from.", ".to.", ".source." }, liveness = 
 local function needs_format_8(pushed)
   local text = pushed.text
   if pushed.kind == "layout" then -- An older layout may keep a value of its own under that name.
-    return advice.mentions(text, "plan.params") and not mentions_any(text, { "plan.params =", "plan.params=" })
+    return advice.mentions(text, "plan.params") and not has_own_params(pushed.policy)
   end
   for _, member in ipairs(MEMBER_NAMES[pushed.kind] or {}) do
     for _, count in ipairs{ "replicas", "singles", "leads" } do

@@ -131,6 +131,19 @@ describe("a rebalance policy with rules", function()
 			push("move.bytes < 9", 200)
 		end)
 
+	Fleet.case("of a layout needs a newer format than 0.7.0's only if plan.params is the engine's",
+		{ servers = FORMAT_7, brokers = 1 }, function(fleet)
+			local template = '--!veena 2\nreturn require("shipped.layout").with{ name = "few", '
+				.. "accepts = function(plan) %s end }"
+			local function push(body, status)
+				return fleet.node:put("/v1/policies/layout", { source = template:format(body) }, status)
+			end
+			assert.equal("held_back", push("return plan.params == nil", 412).json.code)
+			assert.equal("held_back", push("-- not plan.params = {}\n return plan.params.limit ~= 1", 412).json.code)
+			push('plan["params"] = plan.params or {} return true', 200)
+			push("plan.params, plan.seen = {}, {} return true", 200)
+		end)
+
 	Fleet.case("cannot be pushed in the format of 0.6.0", { servers = HELD_BACK, brokers = 1 }, function(fleet)
 		local sh = fleet.sh
 		sh:write("rules.lua", source("", "return true"))

@@ -54,6 +54,16 @@ describe("a preference", function()
     end
   end
 
+  it("that is slow but works starts the same repairs in one pass as a quick one", function()
+    local function plan_with(loops)
+      local cost = ("cost = function(_, _, m) for _ = 1, %d do end return 9 - m.id:sub(2) end"):format(loops)
+      return plan({ layout = extend("layout", cost) }, veena.cluster(describe_fleet(24, 8)))
+    end
+    local slow = plan_with(150000)
+    assert.same(plan_with(1).intents, slow.intents)
+    assert.same({}, list_codes(slow.warning_details))
+  end)
+
   it("holds up no repair beside a drain, for whichever partitions it never returns", function()
     for _, condition in ipairs{ "true", "p.partition >= 3" } do
       local layout = extend("layout", ("cost = function(_, p) while %s do end return 0 end"):format(condition))

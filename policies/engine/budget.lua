@@ -130,6 +130,17 @@ function budget.refund(account, work)
   end
 end
 
+---Gives back what the preferences have taken for a repair that has found its target. A slow `cost` would otherwise use
+---up the allowance after a few repairs, and leave the other slots empty.
+---@type fun(account: engine.Budget, repair: engine.RepairWork)
+function budget.refund_preferences(account, repair)
+  local work = account.work
+  for _, spent in pairs(repair) do
+    work = work + spent
+  end
+  budget.refund(account, work)
+end
+
 ---Returns true once the pass has planned so many moves that it cannot afford the best choice for each.
 ---@type fun(account: engine.Budget): boolean
 function budget.has_refunded_much(account)

@@ -274,6 +274,9 @@ local function find_target(plan, queue, need)
   if targets[1] then
     local draft = choose_target(plan, need, targets)
     if draft then
+      if plan.repair and #queue.drafts < queue.slots then
+        budget.refund_preferences(plan.budget, plan.repair)
+      end
       return draft
     end
     obstacle = obstacles.SILENT

@@ -165,6 +165,42 @@ describe("a new topic on mixed disks", function()
   end)
 end)
 
+describe("a broker whose reports expire", function()
+  local function settled(disks)
+    local brokers = new_brokers(disks, ("abc"):rep(4), 30)
+    for i, topic in ipairs{ { 48, 20e9 }, { 24, 10e9 }, { 36, 1e8 } } do
+      grow(brokers, "t" .. i, topic[1], topic[2])
+    end
+    brokers:run({}, 1500)
+    return brokers.cluster
+  end
+
+  local function mute(c, id)
+    local brokers = veena.brokers(c, { copy_rate = 5e9, keep_s = 30 })
+    brokers:set(id, { mute = true })
+    return brokers, brokers:run({}, 400)
+  end
+
+  for _, large in ipairs{ 2, 8 } do
+    it(("starts no move among the others, on disks of 2 and %d TB"):format(large), function()
+      local c = settled{ 2, 2, 2, 2, 2, 2, large, large, large, large, large, large }
+      for i = 1, 12 do
+        local _, report = mute(c, "b" .. i)
+        assert.same({ {}, 0 }, { report.moves, report.leader_changes })
+        assert.equal(("waiting: b%d has not reported its load"):format(i), report.reason)
+      end
+    end)
+  end
+
+  it("does not keep a new broker from getting its share", function()
+    local brokers = mute(settled{ 2, 2, 2, 2, 2, 2, 8, 8, 8, 8, 8, 8 }, "b7")
+    brokers:with{ members = { { id = "new", tags = { rack = "b" }, features = { "load" },
+      stats = { bytes = 0, capacity = 8 * TB } } } }
+    brokers:run({}, 900)
+    assert.near(1200e9 * 8 / 28, brokers.cluster:member("new").stats.bytes, 35e9)
+  end)
+end)
+
 describe("the leaders of mixed disks", function()
   local function settled(disks, racks)
     local brokers = new_brokers(disks, racks, 30)

@@ -212,6 +212,26 @@ local function is_balancing(plan, sum)
   return plan.slots.moving > 0 or clock.has_just_moved(plan, plan.survey) or sum.is_unfinished == true
 end
 
+---A leader that owes its report leaves its partitions counted as the mean, also on their followers. That guess must not
+---end a fleet's rest.
+---@type fun(plan: engine.Plan, sum: engine.Sum, pool: engine.Pool): boolean?
+local function rests_on_guesses(plan, sum, pool)
+  return pool.lacks_report and not (sum.is_secondary or fleet.is_of_workers(plan) or is_balancing(plan, sum))
+end
+
+---Returns the least that the gap between two members may really be. A disk's used space limits what its guess may lack.
+---@type fun(plan: engine.Plan, from: engine.Member, to: engine.Member): number
+local function find_certain_gap(plan, from, to)
+  local rows = plan.survey.members
+  local least = from.load - (rows[from.index].engine_guessed or 0)
+  local guessed = rows[to.index].engine_guessed
+  local most = to.load + (guessed or 0)
+  if guessed and to.bytes and plan.options.metric == "bytes" then
+    most = math.max(to.load, to.bytes)
+  end
+  return least / from.size - most / to.size
+end
+
 ---Only the loads of workers can be in doubt.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member, least_gap: number): boolean
 local function has_doubt(plan, sum, from, to, least_gap)
@@ -251,7 +271,12 @@ local function new_replica_measure(plan, sum, pool, widening)
     return gap <= least_gap() + noise.find_gap_margin(plan, sum, from, to, false)
   end
   function measure.is_active() return is_balancing(plan, sum) end
-  function measure.is_uneven(from, to) return from[field] / from[scale] - to[field] / to[scale] > least_gap() end
+  function measure.is_uneven(from, to)
+    if rests_on_guesses(plan, sum, pool) then
+      return find_certain_gap(plan, from, to) > least_gap()
+    end
+    return from[field] / from[scale] - to[field] / to[scale] > least_gap()
+  end
   function measure.is_barred(from, to) return plan.keeps_sites and from.singles == 0 and from.barred[to.site] end
   function measure.pick(query)
     if has_doubt(plan, sum, query.from, query.to, least_gap()) then
@@ -300,7 +325,9 @@ local function even_replicas(plan, sum)
     search.renew(plan)
     for _, pool in ipairs(pools) do
       local members = list_members(pool, function(m) return not m.has_zero_weight or m[sum.field] > 0 end)
-      require("engine.exchanges").even_out(plan, members, new_replica_measure(plan, sum, pool, widening))
+      if not rests_on_guesses(plan, sum, pool) then
+        require("engine.exchanges").even_out(plan, members, new_replica_measure(plan, sum, pool, widening))
+      end
     end
   end
   if not sum.is_secondary then
@@ -319,6 +346,16 @@ local function find_noise_margin(plan, sum, from, to)
     return noise.find_gap_margin(plan, sum, from, to, is_active) * scale
   end
   return noise.scale(plan, sums.summarize(plan, sum, plan.pool_of[to.pool]).mean, is_active) * scale
+end
+
+---The same for the guesses. They could otherwise permit a move that this goal rejects while all reports are there.
+---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member): number
+local function find_guess_margin(plan, sum, from, to)
+  if not rests_on_guesses(plan, sum, plan.pool_of[to.pool]) then
+    return 0
+  end
+  local gap = from.load / from.size - to.load / to.size
+  return (gap - find_certain_gap(plan, from, to)) * to.size
 end
 
 ---Members carry their share of a reported number. Without reports, the goal does nothing.
@@ -345,6 +382,9 @@ function load.load(plan, goal)
       if p ~= back then
         net = net + find_noise_margin(plan, sum, from, to)
       end
+    end
+    if net > 0 and IS_LATER_BALANCE[plan.goal.balances] and plan.goal ~= goal then
+      net = net + find_guess_margin(plan, sum, from, to)
     end
     return net <= 0 or net <= sums.find_limit(plan, sum, from, to)
   end

@@ -20,7 +20,7 @@ local survey = {}
 ---@field mean number
 ---@field mean_bytes number
 ---@field moved_at number
----@field members { load: number, bytes: number, lightest: number, barred: table<any, boolean> }[]
+---@field members engine.SurveyRow[]
 ---@field lacking engine.Sample
 ---@field crowded engine.Sample
 ---@field shared engine.Sample
@@ -28,6 +28,13 @@ local survey = {}
 ---@field displaced engine.Sample
 ---@field skewed_leaders engine.Sample
 ---@field skewed { topic: string, from: string, to: string }[]
+
+---@class engine.SurveyRow
+---@field load number
+---@field engine_guessed? number the part of `load` for the unreported partitions, which count as the mean
+---@field bytes number
+---@field lightest number
+---@field barred table<any, boolean>
 
 ---@class engine.Sample
 ---@field [integer] engine.PartitionName
@@ -38,6 +45,7 @@ local survey = {}
 ---@field [integer] engine.Member
 ---@field mean number their load, divided by their size
 ---@field noise number a difference in bytes that is not worth a move
+---@field lacks_report? boolean a member owes its load report
 ---@field is_load_waiting? boolean a goal for a load could move more, once the moves in flight have finished
 
 local SLICE = 4000     -- partitions of one member to read at a time
@@ -182,6 +190,7 @@ function survey.read(plan)
       table.insert(plan.pools, pool)
     end
     pool[#pool + 1] = m
+    pool.lacks_report = pool.lacks_report or m.unreported
   end
   for _, pool in ipairs(plan.pools) do
     set_sizes(plan, pool)

@@ -98,6 +98,10 @@ static LUA_JUMPS void push_holding(lua_State *L, const struct survey_query *q, c
 	lua_setfield(L, -2, "bytes");
 	lua_pushnumber(L, m->load + mean * m->unreported);
 	lua_setfield(L, -2, "load");
+	if (m->unreported > 0) { /* Private to the engine, like the methods of view_private.c. */
+		lua_pushnumber(L, mean * m->unreported);
+		lua_setfield(L, -2, "engine_guessed");
+	}
 	lua_pushnumber(L, m->unreported > 0 && mean < m->lightest ? mean : m->lightest);
 	lua_setfield(L, -2, "lightest");
 	lua_newtable(L);

@@ -4,8 +4,9 @@
 // write through [Leader.Write], every client's read through [Leader.Read] and every follower's position through
 // [Leader.Fetched]. None of them calls veena or takes a lock that another partition shares.
 //
-// Every decision is made by two pure state machines, one for the broker (core.go) and one for each partition that it
-// leads (replicas.go). The other files carry out their decisions. cmd/example-broker is a complete broker.
+// Every decision is made by pure state machines: one for the broker (core.go), one for each partition that it leads
+// (replicas.go), and one for the pace of its copies (budget.go). The other files carry out their decisions.
+// cmd/example-broker is a complete broker.
 package member
 
 import (
@@ -95,6 +96,9 @@ type Config struct {
 	// ReportsProgress promises that Fetch returns, and Copy calls [Progress], every few seconds. veena then aborts a
 	// move to this broker after move_stall_s without progress. Otherwise it waits ten times as long.
 	ReportsProgress bool
+	// PacesCopies promises that Fetch and Copy call [Pace] before each request, and [Received] after it. The broker then
+	// obeys the cluster's max_copy_rate.
+	PacesCopies bool
 	// AcceptDataLoss registers a new disk, Fresh reuses the id of a removed member, and Beside registers under the id
 	// of the server on the same machine.
 	AcceptDataLoss, Fresh, Beside bool

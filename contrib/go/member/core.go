@@ -96,6 +96,7 @@ type term struct {
 type job struct {
 	term
 	cancelled, finished bool
+	kind                copyKind // of a follower, as its job knows it
 }
 
 // Events.
@@ -150,9 +151,13 @@ type (
 		session   terms
 		config    leaderConfig
 	}
-	updateLeader struct{ config leaderConfig }
-	cancelJob    struct{ partition Partition }
-	sendFaults   struct {
+	updateLeader   struct{ config leaderConfig }
+	updateFollower struct {
+		partition Partition
+		kind      copyKind
+	}
+	cancelJob  struct{ partition Partition }
+	sendFaults struct {
 		session  string
 		sequence uint64
 		faults   []fault
@@ -459,10 +464,15 @@ func (c *core) updateJob(p Partition) {
 		c.setFault(fault{Partition: p})
 	}
 	if j == nil && t.role != roleNone {
-		c.jobs[p], c.stored[p] = &job{term: t}, true
+		c.jobs[p], c.stored[p] = &job{term: t, kind: kindOfCopy(c.id, config)}, true
 		c.emit(startJob{p, t, c.session, config})
 	} else if t.role == roleLead && !j.cancelled && !j.finished {
 		c.emit(updateLeader{config})
+	} else if t.role == roleFollow && !j.cancelled && !j.finished {
+		if kind := kindOfCopy(c.id, config); kind != j.kind {
+			j.kind = kind
+			c.emit(updateFollower{p, kind})
+		}
 	}
 }
 

@@ -27,6 +27,7 @@ type runningJob struct {
 	startJob
 	m      *Member
 	cancel context.CancelFunc
+	pacer  *pacer // nil unless the broker paces its copies
 
 	mu       sync.Mutex // guards config, leader and reported
 	leader   *Leader
@@ -34,7 +35,7 @@ type runningJob struct {
 }
 
 func (m *Member) startJob(ctx context.Context, a startJob) *runningJob {
-	j := &runningJob{startJob: a, m: m}
+	j := &runningJob{startJob: a, m: m, pacer: m.newPacer(a)}
 	ctx, j.cancel = context.WithCancel(ctx)
 	go func() {
 		defer j.cancel()
@@ -164,6 +165,7 @@ func (j *runningJob) source() Source {
 }
 
 func (j *runningJob) fetch(ctx context.Context) (bool, error) {
+	ctx = withPacer(ctx, j.pacer)
 	return false, j.m.broker.Fetch(ctx, j.source())
 }
 
@@ -177,7 +179,11 @@ func (j *runningJob) copy(ctx context.Context) (bool, error) {
 	ctx = withProgress(ctx, func(bytes int64) {
 		_ = post("progress", object{"phase": "copying", "copied_bytes": bytes, "total_bytes": bytes}) // The next may arrive.
 	})
+	ctx = withPacer(ctx, j.pacer)
 	for _, phase := range []string{"copying", "frozen"} {
+		if phase == "frozen" {
+			j.pacer.setKind(copyKind{}) // The source may stay frozen after a failure, so later attempts are not limited either.
+		}
 		bytes, err := j.m.broker.Copy(ctx, j.source(), phase == "frozen")
 		if errors.Is(err, ErrUnreachable) {
 			return false, errElsewhere{err}

@@ -44,6 +44,7 @@ type Member struct {
 	counters counters
 	damage   damagedLogs
 	pauses   pauses
+	copyRate copyRate
 
 	lostLogs   []Partition // since the clean stop
 	onlyCopies onlyCopies
@@ -219,6 +220,7 @@ func (m *Member) run(ctx context.Context) error {
 func (m *Member) publish() {
 	c := m.core
 	m.lease.Store(int64(c.leaseUntil))
+	m.copyRate.accept(c.terms)
 	m.status.Store(&status{session: c.session.Session, cluster: c.session.Cluster, disk: c.disk,
 		heartbeat: milliseconds(c.terms.HeartbeatMs), lease: milliseconds(c.terms.LeaseMs),
 		mayExpire: c.gate.session != "" && c.terms.Recovery == nil && c.held == 0, notReady: c.notReady()})
@@ -254,6 +256,8 @@ func (m *Member) perform(ctx context.Context, action any) error {
 		m.jobs[a.partition] = m.startJob(ctx, a)
 	case updateLeader:
 		m.jobs[a.config.assignment.Partition].configure(a.config)
+	case updateFollower:
+		m.jobs[a.partition].pacer.setKind(a.kind)
 	case cancelJob:
 		m.jobs[a.partition].cancel()
 	case sendFaults:

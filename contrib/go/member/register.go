@@ -49,6 +49,9 @@ func (m *Member) newRegistration(a sendRegister) registration {
 	if m.config.ReportsProgress {
 		features = append(features, "progress")
 	}
+	if m.config.PacesCopies {
+		features = append(features, "copy_rate")
+	}
 	if _, ok := m.broker.(LoadReporter); ok {
 		features = append(features, "load")
 	}

@@ -23,6 +23,7 @@ type replica struct {
 	ID       string `json:"id"`
 	InSync   bool   `json:"in_sync"`
 	Eligible bool   `json:"eligible"`
+	Coming   bool   `json:"coming"`
 }
 
 func (a assignment) replica(id string) (replica, bool) {
@@ -56,6 +57,7 @@ type terms struct {
 	DeadAfterMs  int64    `json:"dead_after_ms"`
 	RolledBack   bool     `json:"rolled_back"`
 	Recovery     *hold    `json:"recovery"`
+	MaxCopyRate  uint64   `json:"max_copy_rate"`
 }
 
 func (t terms) accepts(feature string) bool {

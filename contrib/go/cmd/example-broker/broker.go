@@ -96,9 +96,16 @@ func (b *broker) Lead(_ context.Context, p member.Partition) (int64, error) {
 
 // pull sends one fetch, and truncates or appends. It returns whether the log has reached the end of the source's.
 func (r *replica) pull(ctx context.Context, from member.Source, follower string) (bool, error) {
-	own := r.log.position()
+	maxBytes, err := member.Pace(ctx)
+	if err != nil {
+		return false, err
+	} else if maxBytes >= maxBatchBytes {
+		maxBytes = 0
+	}
+	own, size := r.log.position(), r.log.size()
 	resp, err := r.source.call(ctx, from.Addr, request{Op: "fetch", Partition: from.Partition, Epoch: from.Epoch,
-		Offset: own.End, LastEpoch: own.LastEpoch(), Follower: follower, Registration: from.Registration})
+		Offset: own.End, LastEpoch: own.LastEpoch(), Follower: follower, Registration: from.Registration,
+		MaxBytes: maxBytes})
 	if err != nil {
 		return false, err
 	}
@@ -112,6 +119,7 @@ func (r *replica) pull(ctx context.Context, from member.Source, follower string)
 	if len(resp.Records) > 0 {
 		own.End, err = r.log.append(resp.Records)
 	}
+	member.Received(ctx, r.log.size()-size, resp.Backlog)
 	return err == nil && own.End >= resp.End, err
 }
 

@@ -58,6 +58,7 @@ func startBroker(t *testing.T, config member.Config, b member.Broker, files *bro
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	config.Addr, config.Log = listener.Addr().String(), log.New(io.Discard, "", 0)
+	config.PacesCopies = true
 	m, err := member.New(config, b)
 	check(t, err)
 	go (&server{files, m}).serve(listener)

@@ -143,6 +143,31 @@ func (l *partitionLog) size() int64 {
 	return l.starts[l.end()]
 }
 
+// sizeFrom returns the bytes of the records from this offset on.
+func (l *partitionLog) sizeFrom(offset int64) int64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if offset >= l.end() {
+		return 0
+	}
+	return l.starts[l.end()] - l.starts[offset]
+}
+
+// fit lowers `to` until the records from `from` on have at most maxBytes, but keeps the first. 0 means no limit.
+func (l *partitionLog) fit(from, to, maxBytes int64) int64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if maxBytes <= 0 || from >= l.end() {
+		return to
+	}
+	for end := from + 1; end < to && end < l.end(); end++ {
+		if l.starts[end+1]-l.starts[from] > maxBytes {
+			return end
+		}
+	}
+	return to
+}
+
 // append flushes the records, and returns the new log end. The library never lets two changes of a log overlap, so the
 // lock only has to keep readers from the index.
 func (l *partitionLog) append(records []record) (int64, error) {

@@ -63,7 +63,7 @@ func usage(flags *flag.FlagSet, problem string) {
 }
 
 func runBroker(flags *flag.FlagSet, veena *client.Config) error {
-	config := member.Config{Tags: map[string]string{}, ReportsProgress: true, Dialer: &dialer}
+	config := member.Config{Tags: map[string]string{}, ReportsProgress: true, PacesCopies: true, Dialer: &dialer}
 	flags.StringVar(&config.ID, "id", "", "the broker's stable `name`")
 	flags.StringVar(&config.Dir, "dir", "", "the data `directory`")
 	flags.StringVar(&config.Addr, "addr", "", "the `host:port` that others connect to (default: that of --listen)")

@@ -38,6 +38,8 @@ type request struct {
 	Follower     string `json:"follower,omitempty"` // "" for the target of a move
 	Registration uint64 `json:"registration,omitempty"`
 	MoveID       uint64 `json:"move_id,omitempty"`
+	// MaxBytes limits the size of the records, unless it is 0. One record is sent even if it is larger.
+	MaxBytes int64 `json:"max_bytes,omitempty"`
 }
 
 type response struct {
@@ -45,6 +47,9 @@ type response struct {
 	Error   string   `json:"error,omitempty"`
 	End     int64    `json:"end"`
 	Records []record `json:"records,omitempty"`
+	// Backlog tells a follower how many bytes the log has after Records. Releases up to 0.7.0 send none, so a copy from
+	// them is not limited.
+	Backlog int64 `json:"backlog,omitempty"`
 	// Unsettled tells a consumer that a new leader's high watermark is still below what may have been acknowledged.
 	Unsettled bool `json:"unsettled,omitempty"`
 	// Diverged tells a follower to truncate. The leader's records of Epoch or older end at End.

@@ -75,6 +75,7 @@ func (s *server) handle(req request) (resp response, err error) {
 		return consume(ctx, leader, log, req)
 	case req.Op == "fetch":
 		resp, err = fetch(leader, log, req)
+		resp.Backlog = log.sizeFrom(req.Offset + int64(len(resp.Records)))
 		s.member.ReportDamage(req.Partition, err)
 	case req.Op == "freeze":
 		resp.End, err = leader.Freeze(ctx, req.MoveID)
@@ -107,12 +108,12 @@ func fetch(leader *member.Leader, log *partitionLog, req request) (response, err
 		return response{Diverged: true, Epoch: epoch, End: end}, nil
 	}
 	if req.Follower == "" { // A move or a repair does not wait for new records.
-		records, err := log.read(req.Offset, own.End)
+		records, err := log.read(req.Offset, log.fit(req.Offset, own.End, req.MaxBytes))
 		return response{End: own.End, Records: records}, err
 	}
 	leader.Fetched(req.Follower, req.Offset, req.Registration)
 	end, _ := poll(leader, func(end, _ int64) bool { return end > req.Offset })
-	records, err := log.read(req.Offset, end)
+	records, err := log.read(req.Offset, log.fit(req.Offset, end, req.MaxBytes))
 	return response{End: end, Records: records}, err
 }
 

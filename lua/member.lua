@@ -55,6 +55,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field early_handover boolean?
 ---@field quorum_acks boolean?
 ---@field reports_progress boolean? slow callbacks call `p:progress`, and `copy` returns often
+---@field copy_rate boolean? `follow` and `copy` obey `p:copy_quota` or `p:copy_rate`
 ---@field watch_all boolean?
 
 ---@class member.Node
@@ -75,6 +76,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field schedule member.Schedule of their next callbacks
 ---@field unchecked member.Queue the keys of partitions to supervise
 ---@field watched table<string, boolean> the keys to supervise again shortly
+---@field copy_budget member.CopyBudget?
 ---@field contacts table<string, member.Contact> of the followers, by id
 ---@field has_accusations boolean?
 ---@field reports_progress boolean? the driver has called `p:progress`

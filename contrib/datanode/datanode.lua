@@ -30,6 +30,8 @@ driver.early_handover = true
 driver.protocol_4 = true
 -- Every callback does a bounded piece of work.
 driver.reports_progress = true
+-- `follow` and `copy` ask for no more than `p:copy_quota()`.
+driver.copy_rate = true
 
 function driver.configure(options)
   disk.root, disk.id = options.root or error("--root is required: the directory that the brokers share", 0), options.id
@@ -62,6 +64,17 @@ local function ends_at(log, epoch)
   return n, disk.epoch_of(log[n])
 end
 
+-- Returns the records of one fetch. If it has `max_bytes`, it also returns the bytes of the records after them.
+local function read_batch(log, fetch)
+  local last = math.min(#log, fetch.ends + RECORDS_MAX)
+  if not fetch.max_bytes then
+    return table.move(log, fetch.ends + 1, last, 1, {})
+  end
+  local rest = table.move(log, fetch.ends + 1, #log, 1, {})
+  local records = table.move(rest, 1, math.min(RECORDS_MAX, disk.count_within(rest, fetch.max_bytes)), 1, {})
+  return records, disk.bytes_of(rest) - disk.bytes_of(records)
+end
+
 local function serve_fetch(p, log, id)
   local fetch = disk.receive(p.key .. "." .. id .. ".fetch")
   if not fetch or fetch.epoch ~= p.epoch then
@@ -75,9 +88,12 @@ local function serve_fetch(p, log, id)
   if is_same and not fetch.is_repair then
     p:fetched(id, fetch.ends, fetch.registration)
   end
+  local records, backlog = {}, nil
+  if is_same then
+    records, backlog = read_batch(log, fetch)
+  end
   disk.send(id, p.key .. ".records", { epoch = p.epoch, for_end = fetch.ends, is_same = is_same, ends = ends, of = of,
-    is_repair = fetch.is_repair,
-    records = is_same and table.move(log, fetch.ends + 1, math.min(#log, fetch.ends + RECORDS_MAX), 1, {}) or {} })
+    is_repair = fetch.is_repair, records = records, backlog = backlog })
 end
 
 function driver.lead(p)
@@ -112,10 +128,10 @@ function driver.commit(p, offset)
   producer.acknowledge(p, offset)
 end
 
-local function send_fetch(p, log, is_repair)
+local function send_fetch(p, log, is_repair, max_bytes)
   disk.send(p.assignment.owner_id, p.key .. "." .. disk.id .. ".fetch",
     { epoch = p.epoch, by = disk.id, registration = p.registration, ends = #log, last = disk.epoch_of(log[#log]),
-      record = log[#log], is_repair = is_repair })
+      record = log[#log], is_repair = is_repair, max_bytes = max_bytes })
 end
 
 function driver.follow(p)
@@ -126,12 +142,15 @@ function driver.follow(p)
   if reply and reply.epoch == p.epoch and reply.for_end == #log then
     if reply.is_same then
       disk.append(p.key, log, reply.records)
+      if reply.backlog then
+        p:received(disk.bytes_of(reply.records), reply.backlog)
+      end
     else
       local common = math.min(reply.ends, (ends_at(log, reply.of)))
       disk.truncate(p.key, log, common < #log and common or 0) -- A leftover may differ within its last epoch.
     end
   end
-  send_fetch(p, log)
+  send_fetch(p, log, nil, p:copy_quota()) -- A copy that must wait asks for nothing, and so still hears from its leader.
 end
 
 -- Fetches the leader's whole log into memory. The damaged log stays until that copy is complete.
@@ -163,8 +182,16 @@ function driver.copy(p, final)
   end
   local reply = disk.peek(a.owner_id, p.key .. ".frozen") or {}
   local frozen = reply.move_id == a.move_id and reply.by == disk.id and reply.until_s == s.until_s
-  local copied = disk.stage(a.owner_id, p.key, frozen)
-  return copied and (not final or frozen and reply.size == copied), copied
+  local quota = p:copy_quota()
+  if quota == 0 then
+    return false, s.copied
+  end
+  local copied, backlog = disk.stage(a.owner_id, p.key, frozen, s.copied or 0, quota)
+  if copied then
+    p:received(math.max(0, copied - (s.copied or 0)), backlog)
+    s.copied = copied
+  end
+  return backlog == 0 and (not final or frozen and reply.size == copied), copied
 end
 
 function driver.idle(p)

@@ -226,13 +226,43 @@ function disk.delete(key)
   os.remove(log_path("staging", key))
 end
 
--- Copies the source's log into staging. Returns the number of bytes, or nil.
-function disk.stage(source, key, durable)
-  local bytes = storage.read(log_path("live", key, source))
-  if bytes then
-    storage.write(log_path("staging", key), bytes, not durable)
+---@param records string[]
+---@return integer
+function disk.bytes_of(records)
+  return #text_of(records, #records)
+end
+
+-- How many of the first records fit. Unless `max_bytes` is 0, the first one always does.
+---@param records string[]
+---@param max_bytes integer
+---@return integer
+function disk.count_within(records, max_bytes)
+  local left = max_bytes
+  for i, record in ipairs(records) do
+    left = left - #record - 1
+    if left < 0 and (i > 1 or max_bytes == 0) then
+      return i - 1
+    end
   end
-  return bytes and #bytes
+  return #records
+end
+
+-- Copies the source's log into staging.
+---@param source string
+---@param key string
+---@param durable boolean?
+---@param staged integer the bytes that this move has copied before
+---@param max_bytes integer? the copy ends with the record that makes it this much longer
+---@return integer? bytes of the copy; nil if the source has no log
+---@return integer? backlog the bytes that it lacks
+function disk.stage(source, key, durable, staged, max_bytes)
+  local bytes = storage.read(log_path("live", key, source))
+  if not bytes then
+    return nil
+  end
+  local size = max_bytes and bytes:find("\n", staged + max_bytes, true) or #bytes
+  storage.write(log_path("staging", key), bytes:sub(1, size), not durable)
+  return size, #bytes - size
 end
 
 function disk.install(key)

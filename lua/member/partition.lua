@@ -7,6 +7,7 @@ local faults = require "veena.member.faults"
 local loop = require "veena.member.loop"
 local moves = require "veena.member.moves"
 local only_copies = require "veena.member.only_copies"
+local pacer = require "veena.member.pacer"
 local replicas = require "veena.member.replicas"
 local session = require "veena.member.session"
 local view = require "veena.member.view"
@@ -40,6 +41,7 @@ local partition = {}
 ---@field is_read_only boolean? the log is damaged and its end is unknown, so it takes no writes and cannot move
 ---@field frozen table? the move for which writes are frozen
 ---@field move table the target's progress
+---@field paced_copy member.PacedCopy?
 ---@field resigned string? the term that the broker gave up
 ---@field refused boolean? `may_write` was false, so the driver is called when it turns true
 ---@field armed string? the watchdog's mode, while the driver may be accepting writes
@@ -185,6 +187,9 @@ Partition.note_write = replicas.note_write
 Partition.release = replicas.release
 Partition.disconnected = accusations.disconnected
 Partition.freeze = moves.freeze
+Partition.copy_rate = pacer.rate
+Partition.copy_quota = pacer.quota
+Partition.received = pacer.received
 Partition.fail = faults.fail
 Partition.report_damage = damage.report
 Partition.accuse = faults.accuse
@@ -312,6 +317,7 @@ local function start_term(p, a, role, term)
   local node = p.node
   p.role, p.term, p.state, p.move, p.settled, p.refused = role, term, {}, {}, false, true
   p.leo, p.is_in_order, p.is_read_only, p.slow_write_s = nil, nil, nil, nil
+  p.paced_copy = nil
   p.epoch, p.registration = a and a.leader_epoch or 0, node.session and node.session.registration
   p.lead = role == "lead" and a.replicas and replicas.new_lead() or nil
   if role == "lead" and a.move_id then

@@ -22,7 +22,7 @@ end
 
 local function new_body(node)
   local o, features = node.options, { "lease", "min_in_sync", "fencing", "log_ends", "protocol_3" }
-  for _, name in ipairs{ "byte_offsets", "load", "early_handover", "protocol_4", "quorum_acks" } do
+  for _, name in ipairs{ "byte_offsets", "load", "early_handover", "protocol_4", "quorum_acks", "copy_rate" } do
     features[#features + 1] = node.driver[name] and name or nil
   end
   -- An older driver may need a follower for its acknowledgements without saying so, and must not be left alone.

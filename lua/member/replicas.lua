@@ -93,6 +93,13 @@ local function join_lag_of(p, id, registration)
   return was_set_aside and needs_follower(p, USUAL_FLOOR) and NEEDED_JOIN_LAG_S or JOIN_LAG_S
 end
 
+-- The longest lag at which a leader waits for a joining follower, while at least `min_in_sync` replicas are in sync.
+---@param in_sync_count integer
+---@return number seconds
+function replicas.longest_join_lag(in_sync_count)
+  return in_sync_count < USUAL_FLOOR and NEEDED_JOIN_LAG_S or JOIN_LAG_S
+end
+
 -- The measure's floor holds only under a leader that can acknowledge without any follower.
 local function floor_of(session, withheld)
   for _, measure in ipairs(session.protocol_6 and not session.quorum_acks and withheld.measures or {}) do

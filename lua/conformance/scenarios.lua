@@ -16,8 +16,8 @@
 local scenarios = {}
 
 local all, number = {}, 0
-for _, group in ipairs{ "session", "leases", "replication", "followers", "data", "copies", "reads", "members",
-  "reports", "holds", "disks", "hangs", "errors", "damage", "moves", "rejoins", "lists", "mixed" } do
+for _, group in ipairs{ "session", "leases", "replication", "followers", "data", "copies", "reads", "rates",
+  "members", "reports", "holds", "disks", "hangs", "errors", "damage", "moves", "rejoins", "lists", "mixed" } do
   local list = require("veena.conformance.scenarios." .. group)
   table.move(list, 1, #list, #all + 1, all)
 end

@@ -63,11 +63,9 @@ function steps.set_failover(w, seconds)
   w.servers:call("PATCH", "/v1/settings", { failover_after_s = seconds, dead_after_s = 4 * seconds })
 end
 
--- Sets failover_after_s, and waits until every broker has had a response with the new lease.
+-- Waits until every broker has had a response with the current settings.
 ---@param w conformance.World
----@param failover_s integer
-function steps.set_lease(w, failover_s)
-  steps.set_failover(w, failover_s)
+function steps.wait_for_settings(w)
   local from = kit.now()
   for _, b in ipairs(w.brokers) do
     w:wait(b.id .. " sent too few heartbeats", function()
@@ -78,6 +76,14 @@ function steps.set_lease(w, failover_s)
       return count >= 2
     end, "lease")
   end
+end
+
+-- Sets failover_after_s, and waits until every broker has had a response with the new lease.
+---@param w conformance.World
+---@param failover_s integer
+function steps.set_lease(w, failover_s)
+  steps.set_failover(w, failover_s)
+  steps.wait_for_settings(w)
 end
 
 ---@param w conformance.World

@@ -23,6 +23,7 @@ local traffic = {}
 
 local function new_write(w, b, p, bytes)
   local write = serving.begin(b, p) --[[@as conformance.Write]]
+  bytes = bytes or p.value_bytes
   w.values = w.values + 1
   write.value = "v" .. w.values
   write.value = bytes and (write.value .. "_"):rep(bytes // #write.value):sub(1, bytes) or write.value

@@ -32,6 +32,7 @@ local PORTS = { 10000, 30000 } -- below the range that the kernel gives to outgo
 ---@field accepts_loss boolean? the scenario gives up committed records, so consumers are not checked
 ---@field acknowledged_from number when the newest acknowledged write was sent
 ---@field route string? the leader that the writers last heard of
+---@field value_bytes integer? the size of the values that the tester writes; a few bytes by default
 ---@field last_error string?
 ---@field deleted boolean?
 

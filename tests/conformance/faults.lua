@@ -11,6 +11,7 @@ local BROKER, SERVER, LOG = "cmd/example-broker/broker.go", "cmd/example-broker/
 local CORE, JOBS, LEADER, READ = "member/core.go", "member/jobs.go", "member/leader.go", "member/read.go"
 local REGISTER, REPLICAS, REQUESTS = "member/register.go", "member/replicas.go", "member/requests.go"
 local DISK, STOP, WATCH, WIRE = "member/disk.go", "member/clean_stop.go", "member/watch.go", "member/wire.go"
+local BUDGET, PACER = "member/budget.go", "member/pacer.go"
 
 -- Whichever check comes first finds a lost record.
 local LOST = "lost %d+ of|consumer|ended at position|had asked to complete a move|did not agree"
@@ -35,7 +36,7 @@ return {
 	{ "failing-owner", "acknowledge nothing after a failed flush", "every flush",
 		LOG, "l.file.Sync(); l.broken != nil {", "@ if BROKEN { l.broken = nil; return l.end(), nil }" },
 	{ "failing-owner", "complete no move after a failed read", LOST,
-		SERVER, "records, err := log.read(req.Offset, own.End)", "@; if BROKEN && err != nil { return response{}, nil }" },
+		SERVER, "log.fit(req.Offset, own.End, req.MaxBytes))", "@; if BROKEN && err != nil { return response{}, nil }" },
 	{ "last-replica", "flush once the followers are gone", NO_STOP, LOG, "} else if l.broken = l.file.Sync()",
 		"} else if BROKEN && !cached(records[0].Unreplicated, l.file.Name()) { @" },
 	{ "mixed-restarts", "acknowledge no waiting write at a stop", LOST .. "|below acknowledged",
@@ -531,4 +532,20 @@ return {
 		"@; if BROKEN && err == nil { c = cached(c, l.stamp) }" },
 	{ "read-replaced", "serve no linearizable read after an error", "a linearizable read",
 		READ, "c, err := l.confirm(ctx)", "@; if BROKEN && err != nil { return l.Read(ctx, read) }" },
+	-- 33
+	{ "copy-rate", "pace a new replica", "although its rate is", BUDGET, "if !own.Coming ||", "@ BROKEN ||" },
+	{ "copy-rate", "limit the size of a fetch", "although its rate is",
+		BROKER, "maxBytes >= maxBatchBytes", "@ || BROKEN" },
+	{ "copy-rate", "copy new writes on top of the rate", "did not gain",
+		BUDGET, "if c.backlog = backlog;", "if BROKEN { c.lowest = backlog + bytes }; @" },
+	{ "paced-move", "pace an unreplicated move", "although its rate is",
+		BUDGET, "copyKind{isLimited: true", "@ && !BROKEN" },
+	{ "paced-move", "keep a limited copy advancing", "did not advance",
+		PACER, "bytes, wait, changed := p.quota()", "@; if BROKEN && bytes == 0 { wait = time.Hour }" },
+	{ "paced-move", "obey a lifted rate", "once the limit was lifted",
+		PACER, "rate != r.budget.rate", "@ && !(BROKEN && rate == 0)" },
+	{ "unpaced", "catch up after a restart without a limit", "after its restart",
+		BUDGET, "rejectsWrites := hasEligible", "own.Coming = own.Coming || BROKEN && !own.InSync; @" },
+	{ "unpaced", "repair without a limit", "rejects writes",
+		BUDGET, "inSync < config.topic.MinInSync", "@; rejectsWrites = rejectsWrites && !BROKEN" },
 }

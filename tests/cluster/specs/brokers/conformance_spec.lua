@@ -63,7 +63,7 @@ end
 describe("the conformance tester", function()
 	harness.case("passes the Go example #go #extended", NO_CLUSTER, function(c)
 		expect_pass(c, EXAMPLE, { "register", "shutdown", "marker", "new-epoch", "truncate", "accuse", "freeze",
-			"inventory", "old-servers" })
+			"inventory", "old-servers", "copy-rate", "paced-move", "unpaced" })
 	end)
 
 	harness.case("injects an adapter's live fault, which may fail", NO_CLUSTER, function(c)
@@ -81,7 +81,7 @@ describe("the conformance tester", function()
 
 	harness.case("passes the data node #datanode #extended", NO_CLUSTER, function(c)
 		-- It has no reads, and its brokers do not connect to each other, so the full form skips some scenarios.
-		expect_pass(c, DATANODE, { "register", "shutdown", "marker", "new-epoch", "log-end", "move" },
+		expect_pass(c, DATANODE, { "register", "shutdown", "marker", "new-epoch", "log-end", "move", "copy-rate" },
 			harness.scaled(false, true))
 	end)
 

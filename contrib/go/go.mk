@@ -27,7 +27,7 @@ check-build check-extended-build $(if $(findstring conformance,$(or $(SPEC),conf
 	$(B)/broken-broker
 chaos $(if $(strip $(foreach name,runbook docs disks machine console,$(findstring $(name),$(SPEC)))),cluster): $(B)/example-broker
 
-.PHONY: deps-go example-broker fleet fleet-clean demo-broker lint-go go-test go-test-plain bench-broker
+.PHONY: deps-go example-broker fleet fleet-clean demo-broker lint-go go-test go-test-plain bench-broker bench-copy-rate
 deps-go:
 	$(if $(GO_BIN),,$(call install_debs,$(GO_DEBS)))
 example-broker: deps-go ## Build the example broker in Go
@@ -58,3 +58,6 @@ go-test-plain: $(B)/veenad
 
 bench-broker: all example-broker ## Measure failover and a rolling restart of the example broker (ROUNDS=10)
 	@$(on_idle) $(B)/veena run tests/bench/broker.lua
+
+bench-copy-rate: all example-broker ## Measure a drain under max_copy_rate, and the producers' latency (RATE=1000000)
+	@$(on_idle) $(B)/veena run tests/bench/copy_rate.lua

@@ -108,6 +108,16 @@ step("shrink", { needs = "grow" }, function()
 	await("the members are gone", "veena members >list && ! grep -E '^(b7|r5|w4)' list")
 end)
 
+-- The clients must not notice that the copies are slow, and health must not take them for stalled.
+step("limited-drain", {}, function()
+	setup.add_broker("b9", "a", "ssd")
+	await_replicas("b9")
+	run("veena --yes settings set max_copy_rate=20kB")
+	follow(ROUTINE, "Replace a broker", { replace = { b7 = "b9" } })
+	run("ssh b9 systemctl disable --now example-broker@b9")
+	run("veena --yes settings set max_copy_rate=0")
+end)
+
 step("rebalance-rule", {}, (require "journeys.growth"))
 
 -- The rest outlasts a lease, so that a member which still used its old token would stop working.

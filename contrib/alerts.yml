@@ -88,6 +88,24 @@ groups:
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions have fewer in-sync replicas than configured"
           runbook: "docs/operations/troubleshooting.md#under_replicated"
+      - alert: VeenaProtectionLost
+        expr: max by (cluster, job, namespace) (veena_partitions_unprotected) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions cannot be spread over the racks; run veena health"
+          runbook: "docs/operations/troubleshooting.md#protection_lost"
+      # A rack fills as a whole, because the rebalance keeps its brokers even. This fires at nine tenths of max_disk.
+      - alert: VeenaSiteFilling
+        expr: >-
+          sum by (cluster, job, namespace, site, pool) (veena_member_disk_used_bytes)
+            / sum by (cluster, job, namespace, site, pool) (veena_member_disk_capacity_bytes)
+          > on (cluster, job, namespace) group_left () 0.9 * max by (cluster, job, namespace) (veena_max_disk_ratio)
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: the disks of {{ or $labels.site \"the brokers\" }} are {{ $value | humanizePercentage }} full; add a broker there"
+          runbook: "docs/operations/troubleshooting.md#protection_lost"
       - alert: VeenaDrainBlocked
         expr: max by (cluster, job, namespace, node, reason) (veena_decommission_blocked) > 0
         for: 30m
@@ -157,7 +175,7 @@ groups:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} is running out of connections; {{ $labels.client }} holds {{ $value }}"
           runbook: "docs/operations/troubleshooting.md#connections_low"
       - alert: VeenaAlarm
-        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back|leaders_accused|endless_moves|moves_held|connections_low"}) > 0
+        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back|leaders_accused|endless_moves|moves_held|protection_lost|connections_low"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:

@@ -126,6 +126,25 @@ local function check_repairs(plan, lacking, report)
   search.renew(plan)
 end
 
+-- Checks the goals that list their own suspects. Those that spread replicas may have lost their protection.
+---@type fun(plan: engine.Plan, report: function)
+local function check_suspects(plan, report)
+  local gaps
+  for _, goal in ipairs(plan.goals) do
+    local suspects = goal.suspects and (goal.spreads or is_rule(plan, goal)) and goal.suspects(plan)
+    if suspects and is_rule(plan, goal) then
+      check(plan, goal, suspects, report)
+    end
+    if suspects and suspects[1] and goal.spreads then
+      gaps = gaps or require("engine.protection").new_gaps()
+      require("engine.protection").examine(plan, gaps, goal, suspects)
+    end
+  end
+  if gaps then
+    require("engine.protection").report(plan, gaps)
+  end
+end
+
 ---Reports the violations in one part, and tells the core which is the next.
 ---@type fun(plan: engine.Plan, number: integer)
 function audit.run(plan, number)
@@ -136,10 +155,8 @@ function audit.run(plan, number)
     report_sample(plan, "sites", totals.shared, ("two replicas share a %s"):format(plan.options.site_tag))
     report_sample(plan, "pools", totals.misplaced, "a replica is outside the topic's pool")
   end
-  for _, goal in ipairs(plan.goals) do
-    if number == 0 and goal.suspects and is_rule(plan, goal) then
-      check(plan, goal, goal.suspects(plan), report)
-    end
+  if number == 0 then
+    check_suspects(plan, report)
   end
   if plan.has_hooks or plan.has_allowed then
     check_worklist(plan, is_rule, report)

@@ -197,6 +197,17 @@ local function accepts(plan, p, _, to, back)
   return back and growth <= 0 or not exceeds(to, growth, plan.options.max_disk - MARGIN)
 end
 
+---Returns the bytes that a goal's moves may still add to a known disk, once its reports show the recent moves. A goal
+---that ranks below this one keeps the margin.
+---@type fun(plan: engine.Plan, m: engine.Member, keeps_margin: boolean): number
+function disks.count_free(plan, m, keeps_margin)
+  local limit = m.capacity * (plan.options.max_disk - (keeps_margin and MARGIN or HEADROOM))
+  if m.is_settling then
+    return limit - m.bytes
+  end
+  return limit - math.max(m.bytes, m.peak or 0)
+end
+
 ---The moves that are reviewed first keep their space.
 ---@type fun(plan: engine.Plan, p: engine.Partition, from: engine.Member?, to: engine.Member): string?
 local function aborts(plan, p, from, to)

@@ -178,6 +178,37 @@ local function report_held_drains(plan)
   end
 end
 
+-- ---- lost protection ----
+
+---@type fun(bytes: number): string
+local function format_bytes(bytes)
+  local units = { "KiB", "MiB", "GiB", "TiB", "PiB" }
+  local unit = 1
+  while bytes >= 1024 ^ (unit + 1) and unit < #units do
+    unit = unit + 1
+  end
+  return ("%.1f %s"):format(bytes / 1024 ^ unit, units[unit])
+end
+
+---Returns the obstacle and its remedy.
+---@type fun(gap: engine.Gap, other_gaps: integer): string
+function report.describe_gap(gap, other_gaps)
+  local text
+  if gap.lacking_bytes then
+    text = ("%s is full, and lacks %s; add a broker there, free space, or raise max_disk")
+      :format(gap.domain, format_bytes(gap.lacking_bytes))
+  elseif gap.obstacle == obstacles.OLD_TARGET then
+    text = ("the brokers of %s have an older data_version than the leader; upgrade them"):format(gap.domain)
+  else
+    text = ("the goal %s keeps replicas out of %s; add a broker there, or rank that goal lower")
+      :format(report.name_obstacle(gap.obstacle), gap.domain)
+  end
+  if other_gaps > 0 then
+    return ("%s (and %d more obstacle%s)"):format(text, other_gaps, other_gaps == 1 and "" or "s")
+  end
+  return text
+end
+
 -- ---- the queue ----
 
 ---Gives each postponed move its `code` and `reason`. Most of them share an obstacle, which is put into words once.

@@ -130,6 +130,10 @@ static void put_violations(struct buf *out, void *arg)
 	}
 	if (!has_sites)
 		buf_puts(out, "veena_layout_violations{goal=\"sites\"} 0\n");
+	prom_put_gauge(
+	    out, "veena_partitions_unprotected",
+	    "Partitions that an obstacle keeps in fewer sites than their members offer; 0 except on the leader.",
+	    (double)all.unprotected.partitions);
 }
 
 static void put_metrics(void *arg, struct buf *out)

@@ -10,6 +10,17 @@ local function output_of(command) return assert(io.popen(command)):read("l") end
 
 local UP, GONE = "1+0x1500", "1+0x5 stale"
 
+-- Adds disks of 100 bytes to a case. The first letter of a broker's id is its site.
+local function with_disks(used, case)
+	case.all = { veena_max_disk_ratio = 0.85 }
+	for id, bytes in pairs(used) do
+		local labels = ('{member="%s",site="%s"'):format(id, id:sub(1, 1))
+		case["veena_member_disk_used_bytes" .. labels] = bytes
+		case["veena_member_disk_capacity_bytes" .. labels] = 100
+	end
+	return case
+end
+
 -- Series of the broken cluster's first server, and with `all` of each server; and the alerts that fire after an hour.
 local CASES = {
 	{ fires = {} },
@@ -29,6 +40,10 @@ local CASES = {
 	{ ['veena_partitions_unhealthy{health="offline"'] = 2, fires = { VeenaPartitionsOffline = "page" } },
 	{ ['veena_partitions_unhealthy{health="below_min_in_sync"'] = 2, fires = { VeenaBelowMinInSync = "page" } },
 	{ ['veena_partitions_unhealthy{health="under_replicated"'] = 2, fires = { VeenaUnderReplicated = "ticket" } },
+	{ veena_partitions_unprotected = 3, ['veena_alarm{code="protection_lost"'] = 1,
+		fires = { VeenaProtectionLost = "ticket" } },
+	with_disks({ a1 = 40, a2 = 40, c1 = 77 }, { fires = { VeenaSiteFilling = "ticket" } }),
+	with_disks({ a1 = 80, a2 = 40, c1 = 76 }, { fires = {} }), -- The rebalance can relieve a1 within its rack.
 	{ ['veena_decommission_blocked{node="b1",reason="x"'] = 1, fires = { VeenaDrainBlocked = "ticket" } },
 	{ veena_partitions_moving_endlessly = 3, ['veena_alarm{code="endless_moves"'] = 1,
 		fires = { VeenaEndlessMoves = "ticket" } },

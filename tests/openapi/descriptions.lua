@@ -221,6 +221,7 @@ return {
 
 	cluster_map = {
 		site_tag = "The tag whose value names a member's site",
+		full_sites = "The sites whose lack of space has raised the alarm protection_lost; only from the Raft leader",
 		members = "Every server, broker and worker",
 		complete = "Whether every partition is listed, as it is up to 512",
 		partitions = "Every partition, or else those of the chosen topic if it has at most 512",

@@ -263,7 +263,7 @@ return {
 	summary = [[members:uint down:string[] topics:uint partitions:uint unplaced:uint moving:uint copying:uint
 		groups?:member_group[] ]],
 	member_group = "name members:uint down:uint draining:uint leaders:uint replicas:uint",
-	cluster_map = "site_tag members:map_member[] complete:bool partitions:map_partition[]",
+	cluster_map = "site_tag members:map_member[] complete:bool partitions:map_partition[] full_sites?:string[]",
 	map_member = [[id kind:(server,broker,worker) site condition:condition leaders:uint replicas:uint arriving?:uint
 		leaving?:uint chosen?:uint stats?:number{}]],
 	map_partition = [[topic partition:uint leader condition:condition replicas:(in_sync,behind,down,arriving,leaving){}

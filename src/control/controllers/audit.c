@@ -46,6 +46,7 @@ static int audit_part(struct passes *p, struct view_scope *scope)
 	if (scope)
 		view_enter_scope(&view, scope, &p->lane.lv.arena);
 	r->audit.found.list = &r->list;
+	r->audit.last_unprotected = &p->lane.shared->violations.found.unprotected; /* Only this thread writes it. */
 	const int rc = audit_call(p->lane.policies, r->only_shipped, &view, &r->audit, &fault);
 	if (rc == 0 || r->only_shipped || view.in_layout)
 		return rc;

@@ -20,6 +20,19 @@ static LUA_JUMPS void push_violations(lua_State *L, const struct view_audit *aud
 	}
 }
 
+/* Pushes nil if no partition has lost its protection. */
+static LUA_JUMPS void push_unprotected(lua_State *L, const struct unprotected *found)
+{
+	if (found->partitions == 0) {
+		lua_pushnil(L);
+		return;
+	}
+	lua_createtable(L, 0, 3);
+	lua_set_integer(L, "partitions", (int64_t)found->partitions);
+	lua_set_bool(L, "is_estimate", found->is_estimate);
+	lua_set_str(L, "obstacle", str_of(found->obstacle));
+}
+
 /* It starts from an empty worklist, so that it examines every partition. */
 static LUA_JUMPS int audit_all(lua_State *L, struct spec_policy *p, struct cluster_view *view, struct view_audit *audit,
                                struct buf *list)
@@ -71,5 +84,6 @@ int spec_audit(lua_State *L)
 	if (!list)
 		return 1;
 	lua_pushstring(L, buf_cstr(list));
-	return 2;
+	push_unprotected(L, &audit->found.unprotected);
+	return 3;
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "codec/utf8.h"
+#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 
 /* audit_part() returns the part to examine if this run is an audit, and otherwise nothing. */
@@ -68,9 +69,63 @@ static LUA_JUMPS int view_violation(lua_State *L)
 	return 0;
 }
 
+static LUA_JUMPS void read_text_field(lua_State *L, const char *name, char *out, size_t size)
+{
+	lua_getfield(L, 2, name);
+	read_line(L, lua_gettop(L), out, size);
+	lua_pop(L, 1);
+}
+
+static LUA_JUMPS lua_Integer read_count_field(lua_State *L, const char *name)
+{
+	lua_getfield(L, 2, name);
+	const lua_Integer count = lua_tointeger(L, -1);
+	lua_pop(L, 1);
+	return count > 0 ? count : 0;
+}
+
+/* engine_unprotected{ partitions =, is_estimate =, topic =, partition =, obstacle =, full_sites = } */
+static LUA_JUMPS int view_unprotected(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	struct unprotected found = { 0 };
+	luaL_checktype(L, 2, LUA_TTABLE);
+	found.partitions = (uint64_t)read_count_field(L, "partitions");
+	found.partition = (uint32_t)read_count_field(L, "partition");
+	read_text_field(L, "topic", found.topic, sizeof(found.topic));
+	read_text_field(L, "obstacle", found.obstacle, sizeof(found.obstacle));
+	lua_getfield(L, 2, "is_estimate");
+	found.is_estimate = lua_toboolean(L, -1);
+	const size_t sites = lua_getfield(L, 2, "full_sites") == LUA_TTABLE ? lua_rawlen(L, -1) : 0;
+	while (found.full_site_count < sites && found.full_site_count < VIOLATION_SITES_MAX) {
+		char *site = found.full_sites[found.full_site_count++];
+		lua_rawgeti(L, -1, (lua_Integer)found.full_site_count);
+		read_line(L, lua_gettop(L), site, sizeof(found.full_sites[0]));
+		lua_pop(L, 1);
+	}
+	if (v->audit)
+		v->audit->found.unprotected = found;
+	return 0;
+}
+
+/* engine_last_unprotected() returns the example of the last audit as { topic =, partition = }, or nothing. */
+static LUA_JUMPS int view_last_unprotected(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct unprotected *last = v->audit ? v->audit->last_unprotected : NULL;
+	if (!last || last->partitions == 0)
+		return 0;
+	lua_createtable(L, 0, 2);
+	lua_set_str(L, "topic", str_of(last->topic));
+	lua_set_integer(L, "partition", last->partition);
+	return 1;
+}
+
 const luaL_Reg view_audit_methods[] = {
 	{ "audit_part", view_audit_part },
 	{ "audited", view_audited },
 	{ "violation", view_violation },
+	{ "engine_unprotected", view_unprotected },
+	{ "engine_last_unprotected", view_last_unprotected },
 	{ NULL, NULL },
 };

@@ -11,6 +11,7 @@ struct view_audit {
 	bool has_run; /* The last run did examine its part. */
 	bool is_complete;
 	struct violations found;
+	const struct unprotected *last_unprotected; /* what the last complete audit found; may be NULL */
 };
 
 #endif /* CONTROL_VIEW_VIEW_AUDIT_H */

@@ -67,7 +67,7 @@ function drawMap(map, metric, topic) {
   const servers = map.members.filter(isIdleServer).sort((a, b) => natural(a.id, b.id));
   return [
     unplacedNotice(map),
-    nodes.length ? topology(nodes, { siteTag: map.site_tag || "site", metric, topic })
+    nodes.length ? topology(nodes, { siteTag: map.site_tag || "site", metric, topic, fullSites: map.full_sites })
       : card(null, empty("Nothing to draw yet. Create a topic, or start a broker or a worker.")),
     h("div", { class: "map-foot" }, nodes.length > 0 && legend(nodes, metric),
       servers.length > 0 && inline(muted("Servers"), servers.map((m) =>

@@ -21,6 +21,7 @@ function detailsUrl({ code, server }) {
     return href(["members"]);
   }
   if (["move_stalled", "moves_held", "endless_moves"].includes(code)) return href(["moves"]);
+  if (code === "protection_lost") return href(["map"]);
   if (code === "paused" || code.startsWith("policy_")) return href(["policies"]);
   return server && href(["members", server]);
 }

@@ -27,6 +27,7 @@ const LINES_MAX = 3;
  * @property {string} siteTag
  * @property {string} metric what `load` measures
  * @property {string} [topic] the chosen topic
+ * @property {string[]} [fullSites] those that lack the space to take their replicas
  * @property {Node[]} [scaleOf] the members that set the scale, so that two maps can share one
  */
 /** @typedef {Options & {maxLoad: number, maxCellLoad: number, lines: number, usualLoad: number}} Scale */
@@ -149,15 +150,16 @@ function drawTile(node, scale) {
 /** @param {Node} node */
 const isWorker = (node) => node.kind === "worker";
 
-/** @param {string} title @param {Node[]} nodes @param {Child} body */
-function drawSite(title, nodes, body) {
+/** @param {string} title @param {Node[]} nodes @param {boolean} isFull @param {Child} body */
+function drawSite(title, nodes, isFull, body) {
   const down = nodes.filter((node) => node.condition.level === "error").length;
   const kinds = ["broker", "server", "worker"].map((kind) => {
     const members = nodes.filter((node) => node.kind === kind).length;
     return members > 0 && plural(members, kind);
   });
   return h("section", { class: "site" },
-    h("div", { class: "site-head" }, inline(h("h2", {}, title), down > 0 && badge("bad", `${count(down)} down`)),
+    h("div", { class: "site-head" },
+      inline(h("h2", {}, title), down > 0 && badge("bad", `${count(down)} down`), isFull && badge("warn", "full")),
       muted(joined(...kinds))),
     body);
 }
@@ -181,7 +183,8 @@ export function topology(nodes, options) {
     const members = sorted.filter((node) => node.site === site);
     const untagged = sites.length > 1 ? `No ${options.siteTag}` : "All members";
     const title = site ? `${options.siteTag} ${site}` : untagged;
-    return drawSite(title, members, h(asTiles ? "div" : "ul", { class: "nodes" }, members.map(draw)));
+    const isFull = options.fullSites?.includes(site) ?? false;
+    return drawSite(title, members, isFull, h(asTiles ? "div" : "ul", { class: "nodes" }, members.map(draw)));
   }));
 }
 

@@ -19,7 +19,9 @@ declare namespace Api {
     topic: string; partition: number; leader: string; condition: Condition; replicas: Record<string, ReplicaState>;
     stats?: Stats;
   }
-  interface ClusterMap { site_tag: string; members: MapMember[]; complete: boolean; partitions: MapPartition[] }
+  interface ClusterMap {
+    site_tag: string; members: MapMember[]; complete: boolean; partitions: MapPartition[]; full_sites?: string[];
+  }
 
   interface Health {
     status: "healthy" | "degraded" | "critical";

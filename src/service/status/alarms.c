@@ -475,6 +475,7 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 	svc_fault_alarms(s, txn, members, fn, arg);
 	svc_shard_alarms(s, txn, fn, arg);
 	svc_move_alarms(s, txn, fn, arg);
+	svc_layout_alarms(s, fn, arg);
 	report_node(&to, st);
 	svc_load_alarms(s, txn, members, fn, arg);
 	svc_refusal_alarms(s, txn, members, fn, arg);

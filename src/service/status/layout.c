@@ -1,4 +1,4 @@
-/* Report what is wrong with the layout: notices for health, and the causes and broken rules that `why` shows. */
+/* Report what is wrong with the layout: reasons for health, and the causes and broken rules that `why` shows. */
 #include "service/status/layout.h"
 
 #include <inttypes.h>
@@ -7,6 +7,7 @@
 #include "fsm/policies/policies.h"
 #include "service/fleet.h"
 #include "service/hooks.h"
+#include "service/status/status.h"
 
 const char *svc_find_unused_tag(const struct fsm_fleet *fleet, enum fsm_fleet_setting s,
                                 const struct fsm_members *members, struct arena *arena)
@@ -114,6 +115,28 @@ void svc_check_layout(struct store_txn *txn, const struct fsm_members *members, 
 		   arena_printf(arena, "%" PRIu64 " partition%s the rule %s, such as %s", v->partitions,
 		                v->partitions == 1 ? " breaks" : "s break", v->goal, v->example));
 	}
+}
+
+const struct unprotected *svc_read_unprotected(struct arena *arena)
+{
+	struct violations *all = arena_zalloc(arena, sizeof(*all));
+
+	svc_control_violations(STR_LIT(""), all);
+	return &all->unprotected;
+}
+
+void svc_layout_alarms(struct svc *s, svc_alarm_fn *fn, void *arg)
+{
+	const struct unprotected *found = svc_read_unprotected(&s->arena);
+
+	if (found->partitions == 0)
+		return;
+	fn(arg, SVC_ALARM_PROTECTION_LOST,
+	   arena_printf(&s->arena,
+	                "%s%" PRIu64 " partition%s replicas that can fail together, such as %s/%" PRIu32 ": %s",
+	                found->is_estimate ? "about " : "", found->partitions,
+	                found->partitions == 1 ? " has" : "s have", found->topic, found->partition, found->obstacle),
+	   0);
 }
 
 /* ---- why ---- */

@@ -5,6 +5,7 @@
 #include "fsm/causes.h"
 #include "fsm/fleet.h"
 #include "fsm/partitions/assignments.h"
+#include "model/violations.h"
 #include "service/status/verdict.h"
 
 /* Returns a warning if the setting names a tag that no member has, and otherwise NULL. */
@@ -28,5 +29,8 @@ const char *svc_describe_cause(struct store_txn *txn, const struct fsm_cause *c,
 void svc_put_violations(struct json_writer *w, const struct svc_layout_facts *f, uint32_t partition,
                         const struct fsm_replicas *set, struct arena *arena);
 void svc_put_cause(struct json_writer *w, const struct fsm_cause *c, const char *description);
+
+/* What the last audit has found. It is empty except on the Raft leader. */
+const struct unprotected *svc_read_unprotected(struct arena *arena);
 
 #endif /* SERVICE_STATUS_LAYOUT_H */

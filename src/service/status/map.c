@@ -8,6 +8,7 @@
 #include "fsm/serving/serving.h"
 #include "service/fleet.h"
 #include "service/partitions/states.h"
+#include "service/status/layout.h"
 #include "service/topics/topics.h"
 
 #define LISTED_MAX 512 /* partitions */
@@ -226,6 +227,19 @@ static int write_partitions(struct map *map, const struct fsm_topic *chosen)
 	return rc;
 }
 
+static void write_full_sites(struct map *map)
+{
+	const struct unprotected *found = svc_read_unprotected(&map->svc->arena);
+
+	if (found->full_site_count == 0)
+		return;
+	json_key(&map->w, "full_sites");
+	json_begin_array(&map->w);
+	for (size_t i = 0; i < found->full_site_count; i++)
+		json_put_cstr(&map->w, found->full_sites[i]);
+	json_end_array(&map->w);
+}
+
 int svc_map_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
 	struct map map = { .svc = s, .txn = txn, .w = { .out = &a->body }, .now_ms = (int64_t)clock_mono_ms() };
@@ -254,6 +268,7 @@ int svc_map_get(struct svc *s, struct store_txn *txn, const struct svc_request *
 		rc = tally_topic(&map, &topic);
 	json_begin_object(&map.w);
 	json_field_str(&map.w, "site_tag", site_tag);
+	write_full_sites(&map);
 	if (rc == 0)
 		rc = write_members(&map, site_tag);
 	if (rc == 0)

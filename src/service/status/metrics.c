@@ -295,6 +295,8 @@ int svc_metrics_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 		rc = svc_move_metrics(s, txn, members, out);
 	if (rc == 0)
 		rc = svc_shard_metrics(txn, members, out);
+	if (rc == 0)
+		rc = svc_disk_metrics(s, txn, members, out);
 	if (rc != 0)
 		return rc;
 	if (s->shared->auth)

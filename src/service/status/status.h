@@ -23,6 +23,10 @@ void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, voi
 MUST_CHECK int svc_move_metrics(struct svc *s, struct store_txn *txn, const struct fsm_members *members,
                                 struct buf *out);
 
+void svc_layout_alarms(struct svc *s, svc_alarm_fn *fn, void *arg);
+MUST_CHECK int svc_disk_metrics(struct svc *s, struct store_txn *txn, const struct fsm_members *members,
+                                struct buf *out);
+
 void svc_load_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                      void *arg);
 

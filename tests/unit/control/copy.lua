@@ -90,7 +90,7 @@ local READS = {
 local NOT_READS = "log blocked unchecked expose layout call_layout try_layout hook_failed allowed random worklist " ..
 	"try_rule rule_failed check_params try_read_only reachable " ..
 	"engine_try_layout engine_try_rule engine_refusal engine_balances_bytes engine_layout_sources " ..
-	"examined audit_part audited violation outcome apply after with report"
+	"examined audit_part audited violation engine_unprotected engine_last_unprotected outcome apply after with report"
 
 local function walk(c)
 	local all = { index = c.index, now = c.now, leader = c.leader, term = c.term, leader_for_s = c.leader_for_s }

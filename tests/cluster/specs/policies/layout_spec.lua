@@ -272,6 +272,43 @@ describe("the layout", function()
 		assert.truthy(notice(c, "sites_shared"))
 	end)
 
+	harness.case("is degraded on every server while a full rack keeps replicas together", options(3), function(c)
+		local brokers = register(c, "a1 b1 c2")
+		local topic = c:leader():post("/v1/topics", { name = "t", partitions = 2, replicas = 3 }, 201).json
+		local function report(id, used)
+			local partitions = {}
+			for p = 0, 1 do
+				partitions[p + 1] = { topic = "t", topic_id = topic.id, partition = p, stats = { bytes = 5 << 30 } }
+			end
+			brokers[id]:post("stats", { stats = { bytes = used << 30, capacity = 100 << 30 }, partitions = partitions })
+		end
+		local function reason_on(node)
+			for _, reason in ipairs(node:get("/v1/health", 200).json.reasons) do
+				if reason.code == "protection_lost" then return reason end
+			end
+		end
+		c:leader():post("/v1/control/rebalance/pause", { reason = "the replicas stay" }, 200)
+		register(c, "d3")
+		for id, used in pairs { a1 = 10, b1 = 10, c2 = 10, d3 = 79 } do report(id, used) end
+		for _, node in ipairs(c.nodes) do
+			local reason = harness.eventually(40000, "the alarm", function() return reason_on(node) end)
+			assert.equal("degraded", reason.severity)
+			assert.matches("^2 partitions have .* such as t/%d: rack 3 is full, and lacks 9.0 GiB; add a", reason.message)
+		end
+		local metrics = c:leader():get("/metrics", 200).body
+		for _, line in ipairs { "veena_partitions_unprotected 2",
+			'veena_member_disk_used_bytes{member="d3",site="3",pool=""} ' .. (79 << 30),
+			'veena_member_disk_capacity_bytes{member="d3",site="3",pool=""} ' .. (100 << 30) } do
+			assert.truthy(metrics:find("\n" .. line .. "\n", 1, true), line)
+		end
+		assert.near(0.85, tonumber(metrics:match("\nveena_max_disk_ratio (%S+)")), 1e-9)
+		assert.same({ "3" }, c:leader():get("/v1/map", 200).json.full_sites)
+
+		report("d3", 60)
+		harness.eventually(40000, "the end of the alarm", function() return not reason_on(c:leader()) end)
+		assert.truthy(notice(c, "sites_shared"))
+	end)
+
 	harness.case("keeps a higher replica count below the disk limit", options(1, { alone = true }), function(c)
 		local node = c:leader()
 		local brokers = register(c, "a1")

@@ -113,6 +113,13 @@ groups:
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.node }} cannot finish draining: {{ $labels.reason }}"
           runbook: "docs/operations/troubleshooting.md#nothing-moves"
+      - alert: VeenaCopyLosing
+        expr: max by (cluster, job, namespace) (veena_moves_blocked{reason="losing"}) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} copies are slower than their partitions' writes; run veena moves"
+          runbook: "docs/operations/troubleshooting.md#move_losing"
       - alert: VeenaEndlessMoves
         expr: max by (cluster, job, namespace) (veena_partitions_moving_endlessly) > 0
         for: 15m
@@ -175,7 +182,7 @@ groups:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} is running out of connections; {{ $labels.client }} holds {{ $value }}"
           runbook: "docs/operations/troubleshooting.md#connections_low"
       - alert: VeenaAlarm
-        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back|leaders_accused|endless_moves|moves_held|protection_lost|connections_low"}) > 0
+        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back|leaders_accused|endless_moves|moves_held|move_losing|protection_lost|connections_low"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:

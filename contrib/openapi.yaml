@@ -4387,6 +4387,10 @@ components:
       type: object
       properties:
         complete: { type: boolean, description: "Whether every partition is listed, as it is up to 512" }
+        full_sites:
+          type: array
+          description: "The sites whose lack of space has raised the alarm protection_lost; only from the Raft leader"
+          items: { type: string }
         members:
           type: array
           description: "Every server, broker and worker"
@@ -4456,9 +4460,14 @@ components:
           type: string
           description: "Whether the target copies, the source has stopped its writes, or the partition is handed over"
           enum: [copying, frozen, handover]
+        remaining_bytes:
+          type: integer
+          description: "The bytes that the target still lacks; absent if that is unknown"
+          format: int64
+          minimum: 0
         total_bytes:
           type: integer
-          description: "The bytes that the source has; 0 if unknown"
+          description: "The bytes that the source has. If that is unknown, it is 0 or equal to copied_bytes"
           format: int64
           minimum: 0
         total_records: { type: integer, description: "The records that its leader has", format: int64, minimum: 0 }
@@ -5628,7 +5637,7 @@ components:
     move:
       type: object
       properties:
-        blocked: { type: string, description: "Why the move cannot go on, such as target_dead or stalled" }
+        blocked: { type: string, description: "Why the move cannot finish, such as target_dead, stalled or losing" }
         cause:
           type: string
           description: "With detail=true, why it was started, such as repair, drain or operator; absent if that is unknown"

@@ -17,13 +17,37 @@ local function parse_partition(call, text)
   return topic, partition
 end
 
-local function format_progress(p)
-  if p and p.total_bytes > 0 then
-    return ("%s %d%%"):format(p.phase, p.copied_bytes * 100 // p.total_bytes)
-  elseif p and (p.total_records or 0) > 0 then
-    return ("%s %d%%"):format(p.phase, p.copied_records * 100 // p.total_records)
+---@class veena.MoveProgress
+---@field phase string
+---@field copied_bytes integer
+---@field total_bytes integer
+---@field remaining_bytes? integer absent if it is unknown, or if the leader is older than 0.8.0
+---@field copied_records? integer
+---@field total_records? integer
+
+---Returns nil if the size is unknown. A target that knows no total reports what it has copied as the total.
+---@param p veena.MoveProgress?
+---@return integer?
+local function find_size(p)
+  if p and p.total_bytes > 0 and (p.remaining_bytes or p.total_records or p.total_bytes > p.copied_bytes) then
+    return p.total_bytes
   end
-  return p and p.phase
+  return nil
+end
+
+---@param p veena.MoveProgress?
+---@return string?
+local function format_progress(p)
+  if not p then
+    return nil
+  elseif find_size(p) then
+    return ("%s %d%%"):format(p.phase, p.copied_bytes * 100 // p.total_bytes)
+  elseif (p.total_records or 0) > 0 then
+    return ("%s %d%%"):format(p.phase, p.copied_records * 100 // p.total_records)
+  elseif p.copied_bytes > 0 then
+    return p.phase .. " ?%"
+  end
+  return p.phase
 end
 
 ---@param count integer
@@ -76,9 +100,9 @@ local function show_moves(body)
   local spare = { 9, 10 }
   local rows = {}
   for i, m in ipairs(body.moves) do
-    local size = m.progress and m.progress.total_bytes > 0 and format_bytes(m.progress.total_bytes) or nil
+    local size = find_size(m.progress)
     rows[i] = { m.topic .. "/" .. m.partition, m.from, m.from_status, m.to, m.to_status, format_progress(m.progress),
-      m.blocked, m.kind or "owner", size, m.idle_s and output.age_s(m.idle_s) }
+      m.blocked, m.kind or "owner", size and format_bytes(size), m.idle_s and output.age_s(m.idle_s) }
   end
   -- Scripts read the piped table, so only a terminal gets the causes and the queue.
   if output.is_for_terminal() then

@@ -159,6 +159,7 @@ static void put_metrics(void *arg, struct buf *out)
 	buf_printf(out, "veena_moves_blocked{reason=\"target_dead\"} %" PRIu32 "\n",
 	           atomic_load(&c->shared.moves_target_dead));
 	buf_printf(out, "veena_moves_blocked{reason=\"stalled\"} %" PRIu32 "\n", atomic_load(&c->shared.moves_stalled));
+	buf_printf(out, "veena_moves_blocked{reason=\"losing\"} %" PRIu32 "\n", atomic_load(&c->shared.moves_losing));
 	prom_put_head(out, "veena_moves_stalled_total", "counter", "Moves aborted because they made no progress.");
 	buf_printf(out, "veena_moves_stalled_total %" PRIu64 "\n", atomic_load(&c->shared.stalled_aborts));
 }

@@ -45,6 +45,8 @@ local CASES = {
 	with_disks({ a1 = 40, a2 = 40, c1 = 77 }, { fires = { VeenaSiteFilling = "ticket" } }),
 	with_disks({ a1 = 80, a2 = 40, c1 = 76 }, { fires = {} }), -- The rebalance can relieve a1 within its rack.
 	{ ['veena_decommission_blocked{node="b1",reason="x"'] = 1, fires = { VeenaDrainBlocked = "ticket" } },
+	{ ['veena_moves_blocked{reason="losing"'] = 1, ['veena_alarm{code="move_losing"'] = 1,
+		fires = { VeenaCopyLosing = "ticket" } },
 	{ veena_partitions_moving_endlessly = 3, ['veena_alarm{code="endless_moves"'] = 1,
 		fires = { VeenaEndlessMoves = "ticket" } },
 	{ ['veena_alarm{code="server_duplicate"'] = 1, fires = { VeenaServerIdentity = "page", VeenaAlarm = "ticket" } },

@@ -454,7 +454,7 @@ return {
 		to = "The member that gets one",
 		from_status = "The status of the member in from, such as alive or dead",
 		to_status = "The status of the member in to",
-		blocked = "Why the move cannot go on, such as target_dead or stalled",
+		blocked = "Why the move cannot finish, such as target_dead, stalled or losing",
 		way_out = "With detail=true, what to do about that",
 		pinned = "Whether the rebalance leaves the partition alone",
 		progress = "How much is copied, which only the Raft leader knows",
@@ -466,7 +466,8 @@ return {
 	copy_progress = {
 		phase = "Whether the target copies, the source has stopped its writes, or the partition is handed over",
 		copied_bytes = "The bytes that the target has",
-		total_bytes = "The bytes that the source has; 0 if unknown",
+		total_bytes = "The bytes that the source has. If that is unknown, it is 0 or equal to copied_bytes",
+		remaining_bytes = "The bytes that the target still lacks; absent if that is unknown",
 		at = "The time of this report, in Unix seconds",
 		copied_records = "The records that a new replica has",
 		total_records = "The records that its leader has",

@@ -60,7 +60,7 @@ return {
 	move = [[topic topic_id partition:uint move_id:uint from to from_status to_status blocked? way_out? pinned?:bool
 		progress?:copy_progress kind?:(replace,add) source? idle_s?:uint cause?]],
 	copy_progress = [[phase:(copying,frozen,handover) copied_bytes:uint total_bytes:uint at:uint copied_records?:uint
-		total_records?:uint]],
+		total_records?:uint remaining_bytes?:uint]],
 	move_list = "moves:move[] more?:bool next_page_token? queue?:move_queue",
 	move_queue = [[unknown? message? repairs?:uint repair_bytes?:uint drains?:uint drain_bytes?:uint time_left_s?:uint
 		rules?:rule_hold[] ]],

@@ -11,15 +11,15 @@ static bool counts_for_pace(enum move_cause cause)
 	return cause == MOVE_CAUSE_REPAIR || cause == MOVE_CAUSE_DRAIN || cause == MOVE_CAUSE_UNKNOWN;
 }
 
-static void add_move(const struct cluster_view *v, const struct fsm_move *m, struct move_work *work)
+static void add_move(const struct cluster_view *v, const struct fsm_move *m, struct move_sample *sample)
 {
 	if (!counts_for_pace(m->cause) || m->caught_up)
 		return;
-	const struct fsm_move_progress progress =
-	    fsm_get_move_status(v->txn, v->reports, v->log_ends, v->term, m).progress;
-	work->moves++;
-	if (progress.total_bytes > progress.copied_bytes)
-		work->bytes += (double)(progress.total_bytes - progress.copied_bytes);
+	const struct fsm_move_status status = fsm_get_move_status(v->txn, v->reports, v->log_ends, v->term, m);
+	sample->in_flight.moves++;
+	sample->in_flight.bytes += (double)status.remaining_bytes;
+	sample->has_unmeasured |= !status.has_remaining;
+	sample->has_losing |= fsm_move_is_losing(v->reports, m);
 }
 
 void backlog_note_plan(struct passes *p, struct backlog_turn *turn, const struct plan_result *plan)
@@ -54,7 +54,7 @@ static int64_t estimate_time_left(struct passes *p, const struct backlog_turn *t
 	if (fsm_list_moves(lv->view.txn, NULL, FSM_MOVES_MAX, &lv->arena, &moves) != 0)
 		return -1;
 	for (size_t i = 0; i < moves.count; i++)
-		add_move(&lv->view, &moves.items[i], &sample.in_flight);
+		add_move(&lv->view, &moves.items[i], &sample);
 	/* A pause or another leader's term would count as slow copying. */
 	if (sample.at_ms - p->pace.last.at_ms > QUEUE_VALID_MS)
 		p->pace = (struct move_pace){ 0 };

@@ -127,6 +127,7 @@ void obstacles_note_verdict(struct passes *p, struct str member, const char *cod
 static struct view_obstacle find_stuck_move(struct passes *p, const struct fsm_moves *moves, struct str id)
 {
 	const struct cluster_view *v = &p->lane.lv.view;
+	const struct fsm_move *losing = NULL;
 	for (const struct fsm_move *m = moves->items; m < moves->items + moves->count; m++) {
 		const struct fsm_member *target = fsm_members_find(v->members, m->target);
 		const bool is_dead = !target || !target->alive;
@@ -140,8 +141,15 @@ static struct view_obstacle find_stuck_move(struct passes *p, const struct fsm_m
 			                                  "the move of " STR_FMT "/%u to " STR_FMT
 			                                  " makes no progress; see `veena moves`",
 			                                  STR_ARG(m->topic), m->partition, STR_ARG(m->target)));
+		if (!losing && fsm_move_is_losing(v->reports, m))
+			losing = m;
 	}
-	return make_obstacle("", "");
+	if (!losing)
+		return make_obstacle("", "");
+	return make_obstacle("move_losing",
+	                     arena_printf(&p->lane.lv.arena,
+	                                  STR_FMT "/%u is written faster than " STR_FMT " copies it; see `veena moves`",
+	                                  STR_ARG(losing->topic), losing->partition, STR_ARG(losing->target)));
 }
 
 /* False: no policy has looked at this drain yet, so its recorded obstacle stands. */

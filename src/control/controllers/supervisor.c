@@ -1,7 +1,8 @@
 /* Supervise moves in flight, whichever policy or operator started them.
  *
- * This file times each move, and aborts those that the liveness policy gives up. A replacement that has caught up is
- * finished by transferring the leadership away from the replica that it replaces. */
+ * This file times each move, aborts those that the liveness policy gives up, and reports those that lose ground to the
+ * writes. A replacement that has caught up is finished by transferring the leadership away from the replica that it
+ * replaces. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -111,6 +112,29 @@ static void read_clock(struct turn *t)
 	s->paused_ms = paused_ms;
 }
 
+/* A replica's remaining bytes are its remaining records times their mean size. That factor only adds noise, and is
+ * unknown without a load report, so its trend is that of the records. */
+static void update_trend(const struct turn *t, const struct fsm_move *m, const struct fsm_move_status *s,
+                         struct fsm_move_watch *w)
+{
+	struct fsm_move_reading reading = { .at_ms = t->now_ms, .position = w->position };
+	if (m->caught_up || s->progress.frozen) {
+		w->trend = (struct fsm_move_trend){ 0 };
+		return;
+	}
+	if (m->kind == FSM_MOVE_OWNER) {
+		reading.is_known = s->is_reported && s->has_remaining;
+		reading.remaining = s->remaining_bytes;
+		reading.size_age_ms = s->size_age_ms;
+	} else {
+		reading.is_known = s->is_reported;
+		reading.remaining = s->total_records - s->copied_records;
+	}
+	if (w->trend.began_ms)
+		w->trend.began_ms = earlier(w->trend.began_ms + t->paused_ms, t->now_ms);
+	fsm_move_trend_add(&w->trend, &reading, t->stall_ms);
+}
+
 static void update_watch(const struct turn *t, const struct fsm_move *m, struct fsm_move_watch *w)
 {
 	const struct fsm_move_status s = status_of(t, m);
@@ -134,6 +158,9 @@ static void update_watch(const struct turn *t, const struct fsm_move *m, struct 
 		w->position = position;
 		w->is_stalled = false;
 	}
+	if (is_new)
+		w->trend = (struct fsm_move_trend){ 0 };
+	update_trend(t, m, &s, w);
 	w->move = fsm_move_identity(m);
 	w->turn = turn;
 }
@@ -186,6 +213,36 @@ static void store_targets(const struct turn *t)
 		if (w->moves)
 			(void)fsm_reports_put(t->v->reports, target_key(t, i), w, sizeof(*w), t->v->reports_ms);
 	}
+}
+
+static void store_alarm(const struct turn *t, enum fsm_move_alarm alarm, const char *text)
+{
+	const struct fsm_report_key key = { .kind = FSM_REPORT_MOVE_ALARM, .partition = alarm };
+	(void)fsm_reports_put(t->v->reports, key, text, text[0] ? strlen(text) + 1 : 0, t->v->reports_ms);
+}
+
+/* A losing copy is not aborted: a burst of writes may end, and another target would meet the same writes. */
+static void report_losing(const struct turn *t)
+{
+	char text[FSM_MOVE_ALARM_MAX] = "";
+	const struct fsm_move *first = NULL;
+	uint32_t count = 0;
+	for (size_t i = 0; i < t->moves.count; i++) {
+		if (!fsm_move_trend_is_losing(&t->watches[i].trend))
+			continue;
+		if (count == 0)
+			first = &t->moves.items[i];
+		if (count++ < BLOCKED_SAID_MAX / 2)
+			log_blocked(t->p, &t->moves.items[i], "losing");
+	}
+	if (first)
+		snprintf(text, sizeof(text),
+		         "%" PRIu32 " cop%s slower than the writes, and cannot finish, such as " STR_FMT
+		         "/%u to " STR_FMT "; see `veena moves`",
+		         count, count == 1 ? "y is" : "ies are", STR_ARG(first->topic), first->partition,
+		         STR_ARG(first->target));
+	store_alarm(t, FSM_MOVE_ALARM_LOSING, text);
+	atomic_store(&t->p->lane.shared->moves_losing, count);
 }
 
 /* ---- stalled moves ---- */
@@ -349,8 +406,7 @@ static void publish_alarm(const struct turn *t)
 {
 	const struct supervisor *s = &t->p->supervisor;
 	const char *text = (t->alarm[0] && !s->blames_source) || t->now_ms >= s->alarm_until_ms ? t->alarm : s->alarm;
-	(void)fsm_reports_put(t->v->reports, (struct fsm_report_key){ .kind = FSM_REPORT_MOVE_ALARM }, text,
-	                      text[0] ? strlen(text) + 1 : 0, t->v->reports_ms);
+	store_alarm(t, FSM_MOVE_ALARM_STALLED, text);
 }
 
 void supervisor_turn(struct passes *p, uint64_t now_ms)
@@ -372,6 +428,7 @@ void supervisor_turn(struct passes *p, uint64_t now_ms)
 		finish_replacements(&t);
 	}
 	store_watches(&t);
+	report_losing(&t);
 	handle_stalls(&t);
 	store_targets(&t);
 	publish_alarm(&t);
@@ -398,4 +455,5 @@ void supervisor_reset(struct passes *p)
 	atomic_store(&p->lane.shared->moves_source_dead, 0);
 	atomic_store(&p->lane.shared->moves_target_dead, 0);
 	atomic_store(&p->lane.shared->moves_stalled, 0);
+	atomic_store(&p->lane.shared->moves_losing, 0);
 }

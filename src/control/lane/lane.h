@@ -50,7 +50,8 @@ struct lane_shared {
 	struct fsm *fsm;
 	_Atomic raft_term leading; /* 0 = not the leader */
 	_Atomic uint64_t intents[POLICY_KIND_COUNT][SVC_INTENT_OUTCOME_COUNT];
-	_Atomic uint32_t moves_source_dead, moves_target_dead, moves_stalled; /* gauges of blocked moves */
+	_Atomic uint32_t moves_source_dead, moves_target_dead, moves_stalled,
+	    moves_losing; /* gauges of blocked moves */
 	_Atomic uint64_t stalled_aborts;
 	_Atomic bool dead_refused;        /* marking the silent voters dead would break the quorum */
 	_Atomic uint32_t leaders_accused; /* how many, if they are the majority */

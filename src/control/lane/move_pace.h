@@ -2,6 +2,7 @@
 #ifndef CONTROL_LANE_MOVE_PACE_H
 #define CONTROL_LANE_MOVE_PACE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct move_work {
@@ -15,6 +16,8 @@ struct move_sample {
 	struct move_work in_flight; /* before the pass */
 	struct move_work started;
 	struct move_work waiting;
+	bool has_unmeasured; /* The remaining bytes of a move in flight are unknown. */
+	bool has_losing;     /* A move in flight cannot finish. */
 };
 
 /* Zero it to start again. */
@@ -26,7 +29,8 @@ struct move_pace {
 };
 
 void move_pace_add(struct move_pace *pace, const struct move_sample *sample);
-/* In seconds. Negative if it is unknown: nothing is in flight, or nothing has been seen to advance lately. */
+/* In seconds. Negative if it is unknown: nothing is in flight, the remaining work has not fallen lately, or a copy is
+ * losing. */
 int64_t move_pace_time_left(const struct move_pace *pace);
 
 #endif /* CONTROL_LANE_MOVE_PACE_H */

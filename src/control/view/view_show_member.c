@@ -196,7 +196,8 @@ VIEW_SHOW(drain_rank)
 	if (!s->member->draining)
 		return;
 	view_note_read(out, fsm_get_drain(s->v->txn, s->member->id, &drain));
-	if (str_is(drain.code, "move_stalled")) /* Its replicas may never arrive, so it must not hold up the others. */
+	/* Its replicas may never arrive, so it must not hold up the others. */
+	if (str_is(drain.code, "move_stalled") || str_is(drain.code, "move_losing"))
 		drain.rank |= FSM_DRAIN_YIELDS;
 	if (drain.rank || out->place != VIEW_IN_COPY)
 		view_put_integer(out, name, (int64_t)(drain.rank ? drain.rank : s->v->index + 1));

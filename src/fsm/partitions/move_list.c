@@ -142,6 +142,24 @@ static void read_offsets(struct store_txn *txn, struct fsm_progress *log_ends, r
 		    (uint64_t)((double)s->progress.total_bytes * (double)s->copied_records / (double)s->total_records);
 }
 
+/* A target that knows no total reports what it has copied as the total. Once that is more than the partition's last
+ * reported size, the size is out of date, and the remainder is unknown. */
+static void find_total(struct fsm_reports *reports, const struct fsm_move *m, struct fsm_move_status *s)
+{
+	const struct fsm_report_key key = fsm_move_key(FSM_REPORT_PARTITION_STATS, m);
+	struct fsm_move_progress *p = &s->progress;
+	struct fsm_stats stats;
+	uint64_t size;
+	if (p->total_bytes > p->copied_bytes || (p->frozen && p->total_bytes > 0)) {
+		s->has_remaining = true;
+	} else if (fsm_stats_get_bytes(reports, key, &size) && size >= p->copied_bytes &&
+	           fsm_stats_get(reports, key, &stats, (int64_t)clock_mono_ms())) {
+		s->has_remaining = true;
+		s->size_age_ms = (uint64_t)stats.age_ms;
+		p->total_bytes = size;
+	}
+}
+
 struct fsm_move_status fsm_get_move_status(struct store_txn *txn, struct fsm_reports *reports,
                                            struct fsm_progress *log_ends, raft_term term, const struct fsm_move *m)
 {
@@ -153,12 +171,18 @@ struct fsm_move_status fsm_get_move_status(struct store_txn *txn, struct fsm_rep
 	    reported.move_id == m->move_id;
 	if (s.is_reported) {
 		s.progress = reported;
-		return s;
+		find_total(reports, m, &s);
+	} else {
+		s.progress.at_ms = clock_wall_ms();
+		s.has_remaining =
+		    fsm_stats_get_bytes(reports, fsm_move_key(FSM_REPORT_PARTITION_STATS, m), &s.progress.total_bytes);
 	}
-	s.progress.at_ms = clock_wall_ms();
-	(void)fsm_stats_get_bytes(reports, fsm_move_key(FSM_REPORT_PARTITION_STATS, m), &s.progress.total_bytes);
 	if (m->kind != FSM_MOVE_OWNER)
 		read_offsets(txn, log_ends, term, m, &s);
+	if (m->caught_up)
+		s.progress.copied_bytes = s.progress.total_bytes;
+	if (s.has_remaining && s.progress.total_bytes > s.progress.copied_bytes)
+		s.remaining_bytes = s.progress.total_bytes - s.progress.copied_bytes;
 	return s;
 }
 
@@ -172,6 +196,12 @@ bool fsm_get_move_watch(struct fsm_reports *reports, const struct fsm_move *m, s
 	const int64_t age_ms =
 	    fsm_reports_get(reports, fsm_move_key(FSM_REPORT_MOVE_WATCH, m), out, (int64_t)clock_mono_ms());
 	return age_ms >= 0 && age_ms < FSM_MOVE_WATCH_VALID_MS && out->move == fsm_move_identity(m);
+}
+
+bool fsm_move_is_losing(struct fsm_reports *reports, const struct fsm_move *m)
+{
+	struct fsm_move_watch watch;
+	return fsm_get_move_watch(reports, m, &watch) && fsm_move_trend_is_losing(&watch.trend);
 }
 
 struct fsm_move_stalls fsm_get_move_stalls(struct fsm_reports *reports, struct fsm_report_key key, int64_t now_ms)

@@ -9,6 +9,7 @@
 #define FSM_PARTITIONS_MOVE_LIST_H
 
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/move_trend.h"
 #include "fsm/partitions/progress.h"
 #include "fsm/reports/reports.h"
 #include "model/entry.h"
@@ -16,6 +17,9 @@
 #define FSM_MOVES_MAX 10000 /* that are listed, counted or supervised at a time */
 #define FSM_MOVE_WATCH_VALID_MS 15000
 #define FSM_MOVE_ALARM_MAX 512 /* bytes of FSM_REPORT_MOVE_ALARM */
+
+/* The field `partition` in the key of FSM_REPORT_MOVE_ALARM. */
+enum fsm_move_alarm { FSM_MOVE_ALARM_STALLED, FSM_MOVE_ALARM_LOSING };
 
 /* The partitions that the rebalance keeps changing. */
 struct fsm_churn_alarm {
@@ -55,11 +59,15 @@ MUST_CHECK int fsm_list_partition_moves(struct store_txn *txn, struct str topic,
 struct cmd_move_cancel fsm_move_cancel_command(const struct fsm_move *m);
 struct fsm_report_key fsm_move_key(enum fsm_report_kind kind, const struct fsm_move *m);
 
-/* What brokers have reported to the Raft leader. The bytes of a replica are estimated from its offset. */
+/* What brokers have reported to the Raft leader. The bytes of a replica are estimated from its offset. Where the target
+ * knows no total, the partition's reported size stands in for it. */
 struct fsm_move_status {
 	bool is_reported;
 	struct fsm_move_progress progress; /* `total_bytes` may be known without a report of the target */
 	uint64_t copied_records, total_records;
+	bool has_remaining;
+	uint64_t remaining_bytes; /* the measure of a move's progress; 0 if it is unknown */
+	uint64_t size_age_ms;     /* of the load report, if an unreplicated partition's total comes from one */
 };
 struct fsm_move_status fsm_get_move_status(struct store_txn *txn, struct fsm_reports *reports,
                                            struct fsm_progress *log_ends, raft_term term, const struct fsm_move *m);
@@ -73,10 +81,12 @@ struct fsm_move_watch {
 	uint64_t idle_ms;    /* for how long neither this move nor another to its target has made progress */
 	uint64_t is_stalled; /* The liveness policy has given it up. */
 	uint64_t attempts;   /* earlier moves of the partition that stalled */
+	struct fsm_move_trend trend;
 };
 uint64_t fsm_move_identity(const struct fsm_move *m);
 /* False unless this server is supervising the move. */
 bool fsm_get_move_watch(struct fsm_reports *reports, const struct fsm_move *m, struct fsm_move_watch *out);
+bool fsm_move_is_losing(struct fsm_reports *reports, const struct fsm_move *m);
 
 /* With whom a member's moves have stalled in the last hour, since one of them last advanced. */
 struct fsm_move_stalls {

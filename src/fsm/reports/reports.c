@@ -278,14 +278,3 @@ bool fsm_reports_ever_had_load(struct fsm_reports *r)
 {
 	return r && atomic_load_explicit(&r->had_load, memory_order_relaxed);
 }
-
-void fsm_write_move_progress(struct json_writer *w, const struct fsm_move_progress *p)
-{
-	json_key(w, "progress");
-	json_begin_object(w);
-	json_field_cstr(w, "phase", p->frozen ? "frozen" : "copying");
-	json_field_u64(w, "copied_bytes", p->copied_bytes);
-	json_field_u64(w, "total_bytes", p->total_bytes);
-	json_field_u64(w, "at", p->at_ms / 1000);
-	json_end_object(w);
-}

@@ -23,7 +23,7 @@ enum fsm_report_kind {
 	FSM_REPORT_MOVE_TARGET,  /* when the moves to a member last made progress */
 	FSM_REPORT_STALLED_FROM, /* struct fsm_move_stalls, of the moves from a member, */
 	FSM_REPORT_STALLED_TO,   /* and of those to it */
-	FSM_REPORT_MOVE_ALARM,   /* one for the cluster: the message of the alarm move_stalled */
+	FSM_REPORT_MOVE_ALARM,   /* one for each enum fsm_move_alarm: its message */
 	FSM_REPORT_DRAIN,        /* what a policy found in the way of a drain; `partition` is the policy's kind */
 	FSM_REPORT_REFUSALS,     /* one for the cluster: the latest registrations that were refused */
 	FSM_REPORT_WARNING,      /* the warning in a member's last load report, as a C string */
@@ -88,8 +88,6 @@ struct fsm_move_progress {
 	uint64_t copied_bytes, total_bytes;
 	uint64_t at_ms; /* Unix time */
 };
-
-void fsm_write_move_progress(struct json_writer *w, const struct fsm_move_progress *p); /* the field "progress" */
 
 /* ---- load statistics ---- */
 

@@ -16,16 +16,20 @@ const IDLE_SHOWN_S = 10;
 /** @param {Api.Move["progress"]} p */
 function copyBar(p) {
   if (!p) return muted("No progress report");
-  const [copied, total] = p.total_bytes ? [p.copied_bytes, p.total_bytes] : [p.copied_records ?? 0, p.total_records];
-  if (!total) return p.phase;
-  const size = p.total_bytes ? bytes(total) : plural(total, "record");
+  // A target that knows no total reports what it has copied as the total. A leader before 0.8.0 sends no remainder.
+  const hasSize = p.total_bytes > (p.remaining_bytes === undefined ? p.copied_bytes : 0);
+  const [copied, total] = hasSize ? [p.copied_bytes, p.total_bytes] : [p.copied_records ?? 0, p.total_records];
+  if (!total) return p.copied_bytes ? `${p.phase}, ${bytes(p.copied_bytes)} of an unknown total` : p.phase;
+  const size = hasSize ? bytes(total) : plural(total, "record");
   return bar(copied, total, `${p.phase}, ${percent(Math.min(copied / total, 1))} of ${size}`);
 }
 
 /** @param {Api.Move} move */
-const moveProgress = ({ progress, blocked, way_out: advice = "", idle_s: idle = 0 }) => (blocked
-  ? inline(badge("bad", words(blocked)), h("span", {}, prose(advice)))
-  : inline(copyBar(progress), idle >= IDLE_SHOWN_S && badge("warn", `no progress for ${idle}s`)));
+function moveProgress({ progress, blocked, way_out: advice = "", idle_s: idle = 0 }) {
+  const obstacle = blocked && inline(badge("bad", words(blocked)), h("span", {}, prose(advice)));
+  if (blocked === "losing") return [copyBar(progress), h("p", { class: "obstacle" }, obstacle)];
+  return obstacle || inline(copyBar(progress), idle >= IDLE_SHOWN_S && badge("warn", `no progress for ${idle}s`));
+}
 
 /** @param {Api.Move[]} rows */
 const moveTable = (rows) => table(rows, [

@@ -20,7 +20,7 @@ function detailsUrl({ code, server }) {
   if (["members_down", "broker_fault", "flapping", "recently_unreachable", "maintenance"].includes(code)) {
     return href(["members"]);
   }
-  if (["move_stalled", "moves_held", "endless_moves"].includes(code)) return href(["moves"]);
+  if (["move_stalled", "move_losing", "moves_held", "endless_moves"].includes(code)) return href(["moves"]);
   if (code === "protection_lost") return href(["map"]);
   if (code === "paused" || code.startsWith("policy_")) return href(["policies"]);
   return server && href(["members", server]);

@@ -89,6 +89,7 @@ declare namespace Api {
     kind?: "owner" | "replace" | "add"; idle_s?: number; cause?: string;
     progress?: {
       phase: string; copied_bytes: number; total_bytes: number; copied_records?: number; total_records?: number;
+      remaining_bytes?: number;
     };
   }
   interface LogEntry {

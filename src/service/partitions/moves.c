@@ -51,7 +51,8 @@ static const struct block stuck_handover = {
 	"stalled", "the worker does not release the shard; restart that worker unless it is finishing a job"
 };
 
-static const struct block *blocked_by(const struct fsm_move *m, const char *source, const char *to, bool is_stalled)
+static const struct block *blocked_by(const struct fsm_move *m, const char *source, const char *to,
+                                      const struct fsm_move_watch *watch)
 {
 	static const struct block target_gone = {
 		"target_not_member",
@@ -67,6 +68,8 @@ static const struct block *blocked_by(const struct fsm_move *m, const char *sour
 	static const struct block stalled = { "stalled",
 		                              "check that the target can reach the source, or abort the move; "
 		                              "veena aborts it by itself unless the rebalance is paused" };
+	static const struct block losing = { "losing", "the partition is written faster than it is copied; raise the "
+		                                       "brokers' own throttle, slow the writes, or abort the move" };
 
 	if (strcmp(to, "not_a_member") == 0)
 		return &target_gone;
@@ -74,23 +77,34 @@ static const struct block *blocked_by(const struct fsm_move *m, const char *sour
 		return &target_dead;
 	if (strcmp(source, "dead") == 0 || strcmp(source, "not_a_member") == 0)
 		return m->kind == FSM_MOVE_OWNER ? &source_dead : &no_leader;
-	return is_stalled ? &stalled : NULL;
+	if (watch->is_stalled)
+		return &stalled;
+	return fsm_move_trend_is_losing(&watch->trend) ? &losing : NULL;
+}
+
+static const char *name_phase(const struct fsm_move *m, const struct fsm_move_status *s)
+{
+	if (m->caught_up)
+		return "handover";
+	return s->progress.frozen ? "frozen" : "copying";
 }
 
 static void put_progress(struct json_writer *w, const struct fsm_move *m, struct fsm_move_status s)
 {
-	if (m->kind == FSM_MOVE_OWNER && s.is_reported)
-		fsm_write_move_progress(w, &s.progress);
-	if (m->kind == FSM_MOVE_OWNER || !(s.is_reported || m->caught_up))
+	if (!s.is_reported && !m->caught_up)
 		return;
 	json_key(w, "progress");
 	json_begin_object(w);
-	json_field_cstr(w, "phase", m->caught_up ? "handover" : "copying");
-	json_field_u64(w, "copied_bytes", m->caught_up ? s.progress.total_bytes : s.progress.copied_bytes);
+	json_field_cstr(w, "phase", name_phase(m, &s));
+	json_field_u64(w, "copied_bytes", s.progress.copied_bytes);
 	json_field_u64(w, "total_bytes", s.progress.total_bytes);
 	json_field_u64(w, "at", s.progress.at_ms / 1000);
-	json_field_u64(w, "copied_records", s.copied_records);
-	json_field_u64(w, "total_records", s.total_records);
+	if (m->kind != FSM_MOVE_OWNER) {
+		json_field_u64(w, "copied_records", s.copied_records);
+		json_field_u64(w, "total_records", s.total_records);
+	}
+	if (s.has_remaining)
+		json_field_u64(w, "remaining_bytes", s.remaining_bytes);
 	json_end_object(w);
 }
 
@@ -100,10 +114,11 @@ void svc_put_move(struct json_writer *w, struct svc *s, struct store_txn *txn, c
 	struct fsm_move_watch watch;
 	const bool is_watched = txn && fsm_get_move_watch(s->shared->reports, m, &watch);
 	const char *to = status_of(members, m->target);
+	const struct fsm_move_watch unwatched = { 0 };
 	const uint64_t stuck_s = txn ? svc_handover_stuck_s(s, txn, m->topic, m->partition, m->move_id) : 0;
-	const struct block *b = stuck_s
-	                            ? &stuck_handover
-	                            : blocked_by(m, status_of(members, m->source), to, is_watched && watch.is_stalled);
+	const struct block *b =
+	    stuck_s ? &stuck_handover
+		    : blocked_by(m, status_of(members, m->source), to, is_watched ? &watch : &unwatched);
 
 	json_begin_object(w);
 	json_field_str(w, "topic", m->topic);

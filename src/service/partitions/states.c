@@ -170,6 +170,16 @@ static bool is_move_stalled(const struct svc_partition *p, struct svc_state *sta
 	return true;
 }
 
+static bool is_move_losing(const struct svc_partition *p, struct svc_state *state)
+{
+	if (p->moves.count == 0 || !fsm_move_is_losing(p->facts->svc->shared->reports, p->moves.items))
+		return false;
+	state->blocker = p->moves.items->target;
+	state->cause =
+	    arena_printf(p->facts->arena, "it is written faster than " STR_FMT " copies it", STR_ARG(state->blocker));
+	return true;
+}
+
 /* ---- Shards ---- */
 
 static bool is_unplaced_shard(const struct svc_partition *p, struct svc_state *state)

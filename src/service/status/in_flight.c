@@ -71,14 +71,21 @@ static struct fsm_churn_alarm read_churn(struct svc *s)
 	return churn;
 }
 
-void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg)
+static void raise_supervised(struct svc *s, enum fsm_move_alarm alarm, enum svc_reason code, svc_alarm_fn *fn,
+                             void *arg)
 {
-	const struct fsm_report_key key = { .kind = FSM_REPORT_MOVE_ALARM };
+	const struct fsm_report_key key = { .kind = FSM_REPORT_MOVE_ALARM, .partition = alarm };
 	char text[FSM_MOVE_ALARM_MAX];
 	const int64_t age_ms = fsm_reports_get(s->shared->reports, key, text, (int64_t)clock_mono_ms());
 
 	if (age_ms >= 0 && age_ms < ALARM_VALID_MS && node_is_leader(s->shared->node))
-		fn(arg, SVC_ALARM_MOVE_STALLED, text, 0);
+		fn(arg, code, text, 0);
+}
+
+void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg)
+{
+	raise_supervised(s, FSM_MOVE_ALARM_STALLED, SVC_ALARM_MOVE_STALLED, fn, arg);
+	raise_supervised(s, FSM_MOVE_ALARM_LOSING, SVC_ALARM_MOVE_LOSING, fn, arg);
 	raise_pending_minimum(s, txn, fn, arg);
 	raise_held_moves(s, txn, fn, arg);
 	const struct fsm_churn_alarm churn = read_churn(s);

@@ -58,6 +58,7 @@ void why_explain_follower_fault(struct why *y);
 void why_explain_unreachable(struct why *y);
 void why_explain_dead_target(struct why *y);
 void why_explain_stalled_move(struct why *y);
+void why_explain_losing_move(struct why *y);
 void why_explain_wait(struct why *y);
 void why_explain_move(struct why *y);
 void why_explain_drain(struct why *y);

@@ -148,6 +148,14 @@ void why_explain_stalled_move(struct why *y)
 	why_set_next(y, POLICY_REBALANCE, "the move is aborted, because it makes no progress");
 }
 
+void why_explain_losing_move(struct why *y)
+{
+	find_move_decision(y);
+	snprintf(y->reason, sizeof(y->reason), "%s", y->state.cause);
+	snprintf(y->next, sizeof(y->next),
+	         "the move goes on, but cannot finish; raise the brokers' own throttle, or slow the writes");
+}
+
 /* A server's heartbeat does not show that the broker beside it runs. So until the target reports, that broker may be
  * the obstacle. */
 void why_explain_move(struct why *y)

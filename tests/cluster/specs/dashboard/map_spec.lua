@@ -136,6 +136,47 @@ describe("the map", function()
 			end)
 		end)
 
+	harness.case("marks a full rack, and leads to a losing copy", { nodes = 1, auth = "pw", flags = FLAGS }, function(c)
+		local leader = c:leader()
+		local brokers = add_brokers(c, 2)
+		local fleet = c.fleet
+		fleet:add_broker("b4", { tags = { rack = "a" } })
+		leader:post("/v1/topics", { name = "orders", partitions = 1, replicas = 3 }, 201)
+		report_sizes(leader, brokers, { orders = 10 })
+		leader:post("/v1/topics", { name = "logs", partitions = 1, replicas = 1 }, 201)
+		fleet:add_broker("b3", { tags = { rack = "c" } })
+		brokers.b3:post("stats", { stats = { bytes = 80 * GIB, capacity = 100 * GIB } })
+		browser.with(c, function(b)
+			local page = open_map(b, leader)
+			fleet:wait("the full rack", function() return leader:get("/v1/map", 200).json.full_sites end)
+			page:go("", "rack c is full, and lacks 10.0 GiB")
+			page:press("Details: protection lost")
+			page:sees("rack c full")
+			shows(page, 1, ".site-head .warn")
+
+			leader:patch("/v1/settings", { move_stall_s = 5 }, 200)
+			local path = "/v1/topics/logs/partitions/0/move"
+			local a = leader:post(path, { target = "b3" }, 202).json
+			local function report(copied, total)
+				brokers.b3:post(path .. "/progress", { topic_id = a.topic_id, move_id = a.move_id, phase = "copying",
+					copied_bytes = copied, total_bytes = total })
+			end
+			report(GIB, GIB)
+			page:go("moves", "copying, 1.0 GiB of an unknown total")
+			local copied = GIB
+			fleet:wait("the copy is losing", function()
+				copied = copied + 1
+				report(copied, 4 * copied)
+				return leader:get("/v1/cluster/moves", 200).json.moves[1].blocked == "losing"
+			end)
+			-- The verdict stands until the end of the current period.
+			leader:patch("/v1/settings", { move_stall_s = 3600 }, 200)
+			page:sees("copying, 25% of 4.0 GiB losing the partition is written faster")
+			page:inspect("moves-losing")
+			assert.same({}, b:complaints())
+		end)
+	end)
+
 	harness.case("summarises a thousand brokers", { nodes = 1, auth = "pw", flags = FLAGS }, function(c)
 		local leader = c:leader()
 		local brokers = add_brokers(c, 1000)

@@ -31,13 +31,17 @@ function moveProgress({ progress, blocked, way_out: advice = "", idle_s: idle = 
   return obstacle || inline(copyBar(progress), idle >= IDLE_SHOWN_S && badge("warn", `no progress for ${idle}s`));
 }
 
+/** All moves to one broker share its limit. @param {Api.Move} move */
+const rateLimit = ({ to, max_copy_rate: rate = 0 }) =>
+  rate > 0 && h("p", { class: "muted" }, `Copies to ${to} are limited to ${bytes(rate)}/s`);
+
 /** @param {Api.Move[]} rows */
 const moveTable = (rows) => table(rows, [
   { title: "Partition", style: "name", cell: partitionLink },
   { title: "From", style: "wide", cell: (move) => (move.kind === "add" ? muted("new replica") : memberLink(move.from)) },
   { title: "To", style: "target", cell: (move) => memberLink(move.to) },
   { title: "Cause", cell: (move) => (move.cause ? words(move.cause) : muted("unknown")) },
-  { title: "Progress", style: "text progress", cell: moveProgress },
+  { title: "Progress", style: "text progress", cell: (move) => [moveProgress(move), rateLimit(move)] },
   { title: "", style: "action", cell: (move) => actionButton(abortMove(move)) },
 ], "No moves in flight");
 

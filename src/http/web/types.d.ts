@@ -86,7 +86,7 @@ declare namespace Api {
   }
   interface Move {
     topic: string; partition: number; from: string; to: string; blocked?: string; way_out?: string;
-    kind?: "owner" | "replace" | "add"; idle_s?: number; cause?: string;
+    kind?: "owner" | "replace" | "add"; idle_s?: number; cause?: string; max_copy_rate?: number;
     progress?: {
       phase: string; copied_bytes: number; total_bytes: number; copied_records?: number; total_records?: number;
       remaining_bytes?: number;

@@ -173,6 +173,15 @@ describe("the map", function()
 			leader:patch("/v1/settings", { move_stall_s = 3600 }, 200)
 			page:sees("copying, 25% of 4.0 GiB losing the partition is written faster")
 			page:inspect("moves-losing")
+
+			page:lacks("limited to")
+			b:run([[const read = window.fetch;
+				window.fetch = async (...request) => {
+					const response = await read(...request);
+					if (!String(request[0]).includes("cluster/moves") || response.status !== 200) return response;
+					return new Response((await response.text()).replace('"to":', '"max_copy_rate":20971520,"to":'), response);
+				};]])
+			page:sees("Copies to b3 are limited to 20.0 MiB/s")
 			assert.same({}, b:complaints())
 		end)
 	end)

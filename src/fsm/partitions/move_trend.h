@@ -1,8 +1,9 @@
 /* Tell whether a copy is losing: it advances, but what remains does not fall. Thread: any one.
  *
  * The remainder is a sawtooth, because the copy lowers it all the time, and each report of the source's size raises
- * it. So time is cut into periods that each have such a report, and only their lowest values are compared. A copy is
- * losing after two periods in a row without a fall. One burst of writes spoils only one. */
+ * it. So time is cut into periods that each have such a report, and only their troughs and their peaks are compared.
+ * A copy is losing after two periods in a row in which neither fell. One burst of writes spoils only one, or else the
+ * peak falls in the second. */
 #ifndef FSM_PARTITIONS_MOVE_TREND_H
 #define FSM_PARTITIONS_MOVE_TREND_H
 
@@ -17,13 +18,17 @@ struct fsm_move_reading {
 	uint64_t size_age_ms; /* of the source's size from which it was derived */
 };
 
+/* The lowest and the highest remainder. */
+struct fsm_move_range {
+	uint64_t least, most;
+};
+
 /* Zero it to start again. */
 struct fsm_move_trend {
-	uint64_t began_ms; /* of the current period; 0 before the first */
-	uint64_t position; /* at that time */
-	uint64_t least;    /* remainder in the current period */
-	uint64_t least_before;
-	uint64_t lost_periods; /* in a row */
+	uint64_t began_ms;                         /* of the current period; 0 before the first */
+	uint64_t position;                         /* at that time */
+	struct fsm_move_range range, range_before; /* of the current period, and of the last one */
+	uint64_t lost_periods;                     /* in a row */
 };
 
 void fsm_move_trend_add(struct fsm_move_trend *trend, const struct fsm_move_reading *reading, uint64_t period_ms);

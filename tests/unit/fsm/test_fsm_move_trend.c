@@ -82,7 +82,9 @@ static void test_one_burst_of_writes_is_no_loss(void **state)
 	(void)state;
 	for (uint64_t at_s = 1; at_s < 130; at_s++) {
 		struct copy c = start(60, 1, 0);
-		assert_int_equal(run(&c, at_s, 100, 0) + run(&c, 5, 100, 100000) + run(&c, 600, 100, 0), 0);
+		assert_int_equal(run(&c, at_s, 100, 0), 0);
+		assert_int_equal(run(&c, 5, 100, 100000), 0);
+		assert_int_equal(run(&c, 600, 100, 0), 0);
 	}
 }
 

@@ -5648,6 +5648,11 @@ components:
           type: string
           description: "Whether a replica is replaced or added; absent for an unreplicated partition"
           enum: [replace, add]
+        max_copy_rate:
+          type: integer
+          description: "The bytes per second that the target may receive for all its moves, which only the Raft leader knows; absent if it has no limit or ignores it"
+          format: int64
+          minimum: 0
         move_id: { type: integer, description: "Identifies the move", format: int64, minimum: 0 }
         partition: { type: integer, description: "The partition's number", format: int64, minimum: 0 }
         pinned: { type: boolean, description: "Whether the rebalance leaves the partition alone" }

@@ -416,4 +416,11 @@ describe("the guide's example", function()
     c = c:with{ members = { { id = "a", stats = { latency_ms = 80 } } } }
     assert.matches("spare_busy holds back .*: a is slow", veena.try(policy, c).reason)
   end)
+
+  it("for rates slows one broker, and starts ten moves in ten minutes", function()
+    local c = fleet("abc", { many("t", 30, "a") }):with{ members = { { id = "b", tags = { disk = "hdd" } } } }
+    local b = veena.brokers(c)
+    assert.equal(10, #b:run({ rebalance = veena.policy{ source = blocks[4] } }, 590).moves)
+    assert.same({ 30e6, 0 }, { b:max_copy_rate("b"), b:max_copy_rate("c") })
+  end)
 end)

@@ -170,7 +170,7 @@ local function list_assumptions(incident, load)
   if load.has_sizes then
     local copy_rate = spec.brokers(spec.cluster{}, incident.brokers).options.copy_rate
     sizes = ("The log has no load reports. Sizes and load are today's, and a broker receives copies at %s/s.")
-      :format(format_bytes(copy_rate))
+      :format(format_bytes(copy_rate)) .. " A lower max_copy_rate slows them."
   end
   local assumptions = {
     sizes,

@@ -38,6 +38,7 @@ local VALUE_MAX = 9e18 -- of a reported number
 ---@field cluster table changed in place
 ---@field options table
 ---@field overfills table[]
+---@field rule_rates table<string, integer> by broker, the limit that a rule of the rebalance has given it
 ---@field package disks veena.Disks
 ---@field package dice table
 ---@field package in_transit table[] reports that have not arrived
@@ -218,6 +219,37 @@ function Brokers:load(id, metric, only_led)
     end
   end
   return sum
+end
+
+---Returns the bytes per second to which the setting or a rule limits the copies into a broker. 0 means no limit.
+---@param id string
+---@return integer
+function Brokers:max_copy_rate(id)
+  if not controller.obeys_copy_rate(self.cluster, find_disk(self, id).id) then
+    return 0
+  end
+  return self.rule_rates[id] or self.cluster:setting("max_copy_rate")
+end
+
+---Returns the limit that applies to a partition's copy. The repair of a partition that rejects writes has none.
+---@param p veena.Stored
+---@return integer
+local function find_copy_limit(self, p)
+  local limit = self:max_copy_rate(p.copy.to.id)
+  local replicas = limit > 0 and self.cluster:assignment(p.topic, p.partition).replicas
+  if not replicas then
+    return limit
+  end
+  local in_sync = 0
+  for _, replica in ipairs(replicas) do
+    if replica.in_sync then
+      in_sync = in_sync + 1
+    end
+  end
+  if in_sync < (self.cluster:topic(p.topic).min_in_sync or 1) then
+    return 0
+  end
+  return limit
 end
 
 ---@return string[] ids of the brokers that are down
@@ -436,7 +468,8 @@ return function(c, options)
     cluster = controller.copy(c)
   end
   local self = setmetatable({ cluster = cluster, options = checked, dice = random,
-    disks = Disks.new(checked, random), in_transit = {}, overfills = {} }, Brokers)
+    rule_rates = {}, in_transit = {}, overfills = {} }, Brokers)
+  self.disks = Disks.new(checked, random, function(p) return find_copy_limit(self, p) end)
   local members = c:members()
   for _, m in ipairs(members) do
     self.disks:add_member(m.id)

@@ -33,6 +33,7 @@
 ---@class veena.Disks
 ---@field options table
 ---@field dice table
+---@field find_limit fun(p: veena.Stored): integer the max_copy_rate that applies to its copy; 0 for none
 ---@field now number
 ---@field growth number the factor by which all partitions have grown
 ---@field members veena.Disk[]
@@ -45,10 +46,11 @@ Disks.__index = Disks
 
 ---@param options table
 ---@param dice table
+---@param find_limit fun(p: veena.Stored): integer
 ---@return veena.Disks
-function Disks.new(options, dice)
+function Disks.new(options, dice, find_limit)
   return setmetatable({ options = options, dice = dice, now = 0, growth = 1, members = {}, by_id = {}, partitions = {},
-    by_name = {}, active = {} }, Disks)
+    by_name = {}, active = {}, find_limit = find_limit }, Disks)
 end
 
 ---@param id string
@@ -186,26 +188,38 @@ local function is_flowing(p)
   return p.copy and p.owner and not (p.owner.down or p.copy.to.down or p.copy.to.stalled) and p.copy.stall_s <= 0
 end
 
----The copies into one broker share its rate equally.
----@return table<veena.Disk, number>
+---The copies into one broker share its bandwidth equally, and the limited ones share its limit too.
+---@return table<veena.Stored, number> rates the bytes per second of each copy that advances
+---@return table<veena.Disk, integer> copies how many of them each broker receives
 local function list_rates(self)
-  local rates = {}
+  local copies, limited, limits = {}, {}, {}
   for _, p in ipairs(self.active) do
     if is_flowing(p) then
-      rates[p.copy.to] = (rates[p.copy.to] or 0) + 1
+      local to = p.copy.to
+      copies[to] = (copies[to] or 0) + 1
+      limits[p] = self.find_limit(p)
+      if limits[p] > 0 then
+        limited[to] = (limited[to] or 0) + 1
+      end
     end
   end
-  for disk, copies in pairs(rates) do
-    rates[disk] = self.options.copy_rate / copies
+  local rates = {}
+  local growth_per_s = self.growth * math.log(1 + self.options.growth) / 3600
+  for p, limit in pairs(limits) do
+    rates[p] = self.options.copy_rate / copies[p.copy.to]
+    if limit > 0 then -- The limit is on top of the partition's own writes.
+      rates[p] = math.min(rates[p], limit / limited[p.copy.to] + p.size * growth_per_s)
+    end
   end
-  return rates
+  return rates, copies
 end
 
 ---@return string[] ids of the brokers that have copies, none of which advances
 function Disks:list_stalled()
-  local rates, ids = list_rates(self), {}
+  local _, copies = list_rates(self)
+  local ids = {}
   for _, p in ipairs(self.active) do
-    if p.copy and not rates[p.copy.to] then
+    if p.copy and not copies[p.copy.to] then
       table.insert(ids, p.copy.to.id)
     end
   end
@@ -218,7 +232,7 @@ function Disks:next_copy_s()
   for _, p in ipairs(self.active) do
     if p.copy then
       least = math.min(least or math.huge,
-        is_flowing(p) and (p.size * self.growth - p.copy.done) / rates[p.copy.to] or math.huge)
+        is_flowing(p) and (p.size * self.growth - p.copy.done) / rates[p] or math.huge)
     end
   end
   return least
@@ -253,7 +267,7 @@ function Disks:advance(seconds, overfills)
   for _, p in ipairs(self.active) do
     local copy = p.copy
     if copy and is_flowing(p) then
-      local left, most = p.size * self.growth - copy.done, rates[copy.to] * seconds
+      local left, most = p.size * self.growth - copy.done, rates[p] * seconds
       local bytes = math.min(left, most)
       copy.done, copy.to.incoming = copy.done + bytes, copy.to.incoming + bytes
       unfinished[p.name] = left > most or nil

@@ -43,6 +43,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field logs string[]
 ---@field awaits_handover boolean a new replica has caught up, but the one that it replaces still leads
 ---@field is_examining boolean the plan has examined a part of the partitions, and others are left
+---@field copy_rates? table<string, integer> with `touched`, once a plan has run: the limits that rules have set
 ---@field touched? { topic: string, partition: integer }[]
 
 ---@class veena.Run: veena.Events
@@ -308,6 +309,7 @@ function Run:turn(options)
   end
   if self.brokers then
     self.brokers:follow(turn.touched)
+    self.brokers.rule_rates = turn.copy_rates or self.brokers.rule_rates
   end
   if self.observe then
     self.observe(turn)

@@ -49,6 +49,13 @@ local function needs_format_8(pushed)
   if pushed.kind == "layout" then -- An older layout may keep a value of its own under that name.
     return advice.mentions(text, "plan.params") and not has_own_params(pushed.policy)
   end
+  local has_rules = pushed.kind == "rebalance" and controller.repair_params(pushed.policy) ~= nil
+  local sets_rates = text.source:find("%f[%w_]copy_rate%s*=") or advice.mentions(text, "copy_rate = function")
+  if has_rules and (sets_rates or advice.mentions(text, ".recent(")) then
+    return true
+  elseif mentions_any(text, { '"max_copy_rate"', "'max_copy_rate'" }) then
+    return true
+  end
   for _, member in ipairs(MEMBER_NAMES[pushed.kind] or {}) do
     for _, count in ipairs{ "replicas", "singles", "leads" } do
       if text.source:find(member .. count, 1, true) and not text.source:find(member .. count .. " = ", 1, true) then

@@ -64,7 +64,8 @@ local function continue(plan, move, replica)
     or replica and replica.copied or 0
   slots.continue(plan, move, list, done)
   if plan.held then
-    require("engine.rule_calls").add_move(plan, move, replica and replica.cause or p.record.move_cause or "unknown")
+    local cause = replica and replica.cause or p.record.move_cause or "unknown"
+    require("engine.rule_calls").add_move_in_flight(plan, move, cause)
   end
 end
 

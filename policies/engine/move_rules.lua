@@ -14,16 +14,18 @@ local move_rules = {}
 ---@field causes? string[] the kinds of moves that it is asked about
 ---@field may_start? fun(plan: engine.RulePlan, move: engine.RuleMove): boolean, string?
 ---@field urgency? fun(plan: engine.RulePlan, move: engine.RuleMove): number
+---@field copy_rate? fun(plan: engine.RulePlan, member: table): number?
 
 ---The rules of one policy.
 ---@class engine.RuleSet
 ---@field params table<string, any> those of the whole policy
 ---@field may_start table<string, engine.Rule[]> by cause, the rules that have this hook
 ---@field urgency table<string, engine.Rule[]>
+---@field copy_rate engine.Rule[] the rules that have this hook
 
 local FIELD_TYPES = { name = "string", params = "table", check_params = "function", causes = "table",
-  may_start = "function", urgency = "function" }
-local FIELD_NAMES = "name, causes, may_start, urgency, params or check_params"
+  may_start = "function", urgency = "function", copy_rate = "function" }
+local FIELD_NAMES = "name, causes, may_start, urgency, copy_rate, params or check_params"
 local CAUSES = { "repair", "replica_count", "pool", "drain", "full_disk", "goal", "balance", "transfer" }
 local DEFAULT_CAUSES = { "goal", "balance" }
 local HAS_NO_ORDER = { balance = true, transfer = true } -- These are found one by one, and not listed.
@@ -71,8 +73,10 @@ local function validate(rule, position)
   if problem then
     fail("%s", problem)
   end
-  if not (rule.may_start or rule.urgency) then
-    fail("the rule %s does nothing; give it `may_start` or `urgency`", rule.name)
+  if not (rule.may_start or rule.urgency or rule.copy_rate) then
+    fail("the rule %s does nothing; give it `may_start` or `urgency`, or a `copy_rate`", rule.name)
+  elseif rule.causes and not (rule.may_start or rule.urgency) then
+    fail("`causes` of the rule %s has no effect, because `copy_rate` limits all moves to a broker", rule.name)
   end
   validate_causes(rule)
 end
@@ -140,7 +144,12 @@ local function build(base, earlier, ...)
   end
   function policy.plan(cluster)
     local set = { params = base.params, may_start = group_by_cause(rules, "may_start"),
-      urgency = group_by_cause(rules, "urgency") }
+      urgency = group_by_cause(rules, "urgency"), copy_rate = {} }
+    for _, rule in ipairs(rules) do
+      if rule.copy_rate then
+        table.insert(set.copy_rate, rule)
+      end
+    end
     return require("engine.planner").run_with_rules(set, base.plan, cluster)
   end
   function policy.with(...)

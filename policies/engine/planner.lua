@@ -225,6 +225,9 @@ function planner.begin(cluster, params, extra)
   end
   disks.read(plan)
   flight.review_moves(plan)
+  if plan.rule_calls and plan.rule_calls.set.copy_rate[1] and not plan.is_audit then
+    require("engine.copy_rates").set(plan)
+  end
   plan.is_pressing = is_enabled and plan.slots.moves <= 0 and constraints.is_pressing(plan)
   flight.review_surplus(plan)
   if plan.is_audit then

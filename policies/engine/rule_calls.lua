@@ -13,6 +13,14 @@ local rule_calls = {}
 ---@field params table<string, any>
 ---@field moves engine.RuleMove[] those in flight, and those that this pass has started
 ---@field transfers engine.RuleMove[] those that this pass has started
+---@field recent fun(seconds: number): engine.Recent
+
+---What the rebalance has started in a period.
+---@class engine.Recent
+---@field moves integer
+---@field bytes number
+---@field transfers integer
+---@field known_s integer how much of the period the Raft leader knows
 
 ---@class engine.RuleMove
 ---@field cause string
@@ -32,6 +40,7 @@ local rule_calls = {}
 ---@field shown engine.RulePlan
 ---@field members table<engine.Member, table> the copies that have been made
 ---@field partition_of table<engine.RuleMove, engine.Partition> for those in `shown.moves`
+---@field is_earlier table<engine.RuleMove, boolean> an earlier pass has started it
 
 ---A rule's answer that a move must wait.
 ---@class engine.Refusal
@@ -39,12 +48,34 @@ local rule_calls = {}
 ---@field reason? string the rule's own words, or its error
 
 local MEMBER_WORK = 600
+local RECENT_S = 3600
+
+---The core counts what the earlier passes have started, and this adds the running one.
+---@type fun(cluster: table, calls: engine.RuleCalls, seconds: any): engine.Recent
+local function sum_recent(cluster, calls, seconds)
+  if type(seconds) ~= "number" or not (seconds > 0 and seconds <= RECENT_S) then
+    error(("expected plan.recent(SECONDS), for a period of up to %d seconds"):format(RECENT_S), 2)
+  end
+  local sum = cluster:engine_recent(seconds)
+  for _, move in ipairs(calls.shown.moves) do
+    if not calls.is_earlier[move] then
+      sum.moves = sum.moves + 1
+      sum.bytes = sum.bytes + move.bytes
+    end
+  end
+  sum.transfers = sum.transfers + #calls.shown.transfers
+  return sum
+end
 
 ---@type fun(plan: engine.Plan, set: engine.RuleSet): engine.RuleCalls
 function rule_calls.new(plan, set)
   local shown = { cluster = plan.cluster, now = math.floor(plan.now), params = set.params, moves = {},
     transfers = {} }
-  return { set = set, shown = shown, members = {}, partition_of = {} }
+  local calls = { set = set, shown = shown, members = {}, partition_of = {}, is_earlier = {} }
+  function shown.recent(seconds)
+    return sum_recent(plan.cluster, calls, seconds)
+  end
+  return calls
 end
 
 ---@type fun(map: table?): table
@@ -82,6 +113,8 @@ local function show_member(plan, m)
   return shown
 end
 
+rule_calls.show_member = show_member
+
 ---@type fun(plan: engine.Plan, move: engine.Move|engine.Need, cause: string, goal: string?): engine.RuleMove
 local function show_move(plan, move, cause, goal)
   local p = move.p
@@ -98,12 +131,18 @@ local function list_shown(plan, cause)
   return plan.rule_calls.shown.moves
 end
 
----Shows the rules a move that is in flight or starts.
----@type fun(plan: engine.Plan, move: engine.Move, cause: string, goal: string?)
+---Shows the rules a move that starts.
+---@type fun(plan: engine.Plan, move: engine.Move, cause: string, goal: string?): engine.RuleMove
 function rule_calls.add_move(plan, move, cause, goal)
   local shown = show_move(plan, move, cause, goal)
   plan.rule_calls.partition_of[shown] = move.p
   table.insert(list_shown(plan, cause), shown)
+  return shown
+end
+
+---@type fun(plan: engine.Plan, move: engine.Move, cause: string)
+function rule_calls.add_move_in_flight(plan, move, cause)
+  plan.rule_calls.is_earlier[rule_calls.add_move(plan, move, cause)] = true
 end
 
 ---Hides these moves in flight from the rules. Returns the former list, for `restore_moves`.
@@ -131,9 +170,9 @@ function rule_calls.restore_moves(plan, moves)
 end
 
 ---Raises the alarm, and returns the message.
----@type fun(plan: engine.Plan, rule: engine.Rule, hook: string, move: engine.RuleMove, problem: string): string
-local function report_error(plan, rule, hook, move, problem)
-  local message = ("%s failed for %s/%d: %s"):format(hook, move.topic, move.partition, problem)
+---@type fun(plan: engine.Plan, rule: engine.Rule, hook: string, subject: string, problem: string): string
+function rule_calls.report_error(plan, rule, hook, subject, problem)
+  local message = ("%s failed for %s: %s"):format(hook, subject, problem)
   if not plan.first_error then
     plan.first_error = ("the rule %s: %s"):format(rule.name, message)
     plan.cluster:rule_failed(plan.first_error, rule.name, hook)
@@ -141,8 +180,13 @@ local function report_error(plan, rule, hook, move, problem)
   return message
 end
 
+---@type fun(plan: engine.Plan, rule: engine.Rule, hook: string, move: engine.RuleMove, problem: string): string
+local function report_error(plan, rule, hook, move, problem)
+  return rule_calls.report_error(plan, rule, hook, ("%s/%d"):format(move.topic, move.partition), problem)
+end
+
 ---@type fun(value: any): string
-local function describe_result(value)
+function rule_calls.describe_result(value)
   if type(value) == "table" or type(value) == "string" or type(value) == "function" then
     return "a " .. type(value)
   end
@@ -169,7 +213,7 @@ local function call(plan, rule, hook, move, expected)
     return nil, report_error(plan, rule, hook, move, tostring(result))
   elseif type(result) ~= expected or result ~= result then
     local words = { boolean = "true or false", number = "a number" }
-    local problem = ("it returned %s; expected %s"):format(describe_result(result), words[expected])
+    local problem = ("it returned %s; expected %s"):format(rule_calls.describe_result(result), words[expected])
     return nil, report_error(plan, rule, hook, move, problem)
   end
   return result, reason

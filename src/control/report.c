@@ -115,6 +115,11 @@ static bool copy_queue(void *arg, struct str topic, struct arena *arena, struct 
 	return backlog_copy_published(&((struct control *)arg)->shared, topic, arena, out);
 }
 
+static int64_t get_copy_rate(void *arg, struct str member, int64_t setting)
+{
+	return copy_rates_get(&((struct control *)arg)->shared.copy_rates, member, setting);
+}
+
 static void put_violations(struct buf *out, void *arg)
 {
 	struct violations all = { 0 };
@@ -258,6 +263,7 @@ void report_register(struct control *c)
 	    .placement_defaults = policy_defaults_copy,
 	    .violations = copy_violations,
 	    .queue = copy_queue,
+	    .copy_rate = get_copy_rate,
 	    .put_sandbox = put_sandbox,
 	    .admitted_finished = on_admitted_finished,
 	    .placed = on_placed,

@@ -75,6 +75,7 @@ static bool complete_view(struct lane *l, uint64_t now_ms)
 	v->reports_ms = (int64_t)now_ms;
 	v->surveys = &lv->surveys;
 	v->worklists = &lv->worklists;
+	v->recent = &lv->recent;
 	v->placement = policy_placement(l->policies);
 	v->layout = policy_layout(l->policies);
 	v->ignores_bytes = policy_set_ignores_bytes(l->policies);
@@ -147,6 +148,7 @@ static void settle_decision(struct lane *l, uint64_t number, size_t first, size_
 
 static void begin_term(struct lane *l, raft_term term)
 {
+	l->lv.recent.count = 0;
 	decisions_begin_term(control_of(l)->decisions, term);
 }
 

@@ -30,6 +30,7 @@
 	X(leader_for_s,    NUMBER,  0, 0, 1, 1,    BUILT,   leader_for_s) \
 	X(has_load,        ANY,     0, 0, 1, 7,    BUILT,   has_load) \
 	X(other_topics,    INTEGER, 0, 0, 1, 7,    BUILT,   other_topics) \
+	X(recent,          TABLE,   0, 0, 1, 8,    BUILT,   recent) \
 	X(settings,        TABLE,   0, 0, 1, 1,    BUILT,   settings) \
 	X(servers,         TABLE,   0, 0, 1, 1,    BUILT,   servers) \
 	X(pending,         TABLE,   0, 0, 1, 1,    BUILT,   pending) \

@@ -86,6 +86,11 @@ bool svc_control_queue(struct str topic, struct arena *arena, struct svc_queue *
 	return control.queue && control.queue(control.arg, topic, arena, out);
 }
 
+int64_t svc_control_copy_rate(struct str member, int64_t setting)
+{
+	return control.copy_rate ? control.copy_rate(control.arg, member, setting) : setting;
+}
+
 void svc_control_put_sandbox(struct json_writer *w)
 {
 	if (control.put_sandbox)

@@ -259,6 +259,7 @@ struct svc_control_hooks {
 	/* Fills in the result of the last audit. If `out->list` is set, the lines of `topic` are appended to it. */
 	void (*violations)(void *arg, struct str topic, struct violations *out);
 	bool (*queue)(void *arg, struct str topic, struct arena *arena, struct svc_queue *out);
+	int64_t (*copy_rate)(void *arg, struct str member, int64_t setting);
 	void (*admitted_finished)(void *arg);                  /* an admitted write was applied or failed */
 	void (*put_sandbox)(void *arg, struct json_writer *w); /* members "globals" and "budgets" */
 	void (*decisions)(void *arg, const struct svc_decision_query *q, struct svc_list_cursor *cursor,
@@ -303,6 +304,8 @@ void svc_control_violations(struct str topic, struct violations *out);
 /* Copies the queue into the arena, with the waits of `topic`. An empty topic gets neither waits nor sources. Returns
  * false unless a recent pass of this leader has reported one. */
 bool svc_control_queue(struct str topic, struct arena *arena, struct svc_queue *out);
+/* The member's limit for copies: what a rule of the rebalance has given it, or else `setting`. */
+int64_t svc_control_copy_rate(struct str member, int64_t setting);
 void svc_control_admitted_finished(void);
 void svc_control_put_sandbox(struct json_writer *w);
 void svc_control_put_metrics(struct buf *out);

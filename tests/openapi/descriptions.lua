@@ -461,6 +461,8 @@ return {
 		kind = "Whether a replica is replaced or added; absent for an unreplicated partition",
 		source = "The member from which a new replica copies",
 		idle_s = "For how long the move has made no progress",
+		max_copy_rate = "The bytes per second that the target may receive for all its moves, which only the Raft leader "
+			.. "knows; absent if it has no limit or ignores it",
 		cause = "With detail=true, why it was started, such as repair, drain or operator; absent if that is unknown",
 	},
 	copy_progress = {

@@ -58,7 +58,7 @@ return {
 	report_result = [[code? leader_epoch?:uint in_sync?:string[] changed?:bool min_isr_leo?:uint index?:uint
 		eligible?:string[] version?:uint min_in_sync?:int]],
 	move = [[topic topic_id partition:uint move_id:uint from to from_status to_status blocked? way_out? pinned?:bool
-		progress?:copy_progress kind?:(replace,add) source? idle_s?:uint cause?]],
+		progress?:copy_progress kind?:(replace,add) source? idle_s?:uint cause? max_copy_rate?:uint]],
 	copy_progress = [[phase:(copying,frozen,handover) copied_bytes:uint total_bytes:uint at:uint copied_records?:uint
 		total_records?:uint remaining_bytes?:uint]],
 	move_list = "moves:move[] more?:bool next_page_token? queue?:move_queue",

@@ -35,6 +35,7 @@ local KIT = [[
 ---@field leader_for_s? number
 ---@field format? integer
 ---@field pending? table[]
+---@field recent? { age_s: integer?, moves: integer?, bytes: integer?, transfers: integer? }[]
 ---@field ignore_unknown? boolean
 
 ---@class spec.Step
@@ -310,6 +311,7 @@ local KIT = [[
 ---@field after fun(self, step: spec.Step)
 ---@field disk fun(self, id: string): number, number
 ---@field load fun(self, id: string, metric: string, only_led?: boolean): number
+---@field max_copy_rate fun(self, id: string): integer
 ---@field cluster spec.Cluster
 
 ---@class spec.Replay

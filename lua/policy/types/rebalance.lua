@@ -14,6 +14,7 @@ local RULES = [[
 ---@field causes? rebalance.Cause[] the moves that it is asked about; by default those for a goal or for balance
 ---@field may_start? fun(plan: rebalance.Plan, move: rebalance.Move): boolean, string?
 ---@field urgency? fun(plan: rebalance.Plan, move: rebalance.Move): number
+---@field copy_rate? fun(plan: rebalance.Plan, member: rebalance.Member): number?
 
 ---@class rebalance.Plan
 ---The time in whole Unix seconds
@@ -27,6 +28,9 @@ local RULES = [[
 ---@field moves rebalance.Move[]
 ---The leadership transfers that this pass has started, for the cause `transfer`
 ---@field transfers rebalance.Move[]
+---`plan.recent(seconds)` returns `{moves, bytes, transfers, known_s}`: what the rebalance has
+---[started in that period](rebalance-rules.md#the-recent-past)
+---@field recent fun(seconds: number): { moves: integer, bytes: number, transfers: integer, known_s: integer }
 
 ---@class rebalance.Move
 ---Why the replica moves

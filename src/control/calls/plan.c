@@ -1,15 +1,18 @@
 #include "control/calls/plan.h"
 
 #include <lauxlib.h>
+#include <math.h>
 #include <string.h>
 
 #include "control/calls/place.h"
 #include "control/sandbox/lua_value.h"
+#include "control/view/view_load.h"
 #include "control/view/view_replicas.h"
 #include "control/view/view_scope.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/facts.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/reports/load.h"
 #include "fsm/topics/topics.h"
 #include "fsm/workers/workers.h"
 #include "model/records.h"
@@ -333,6 +336,30 @@ void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budg
 	(void)allowed_check(ps, budget, &b);
 	for (size_t i = 0; i < b.count; i++)
 		plan->items[i].refused = b.items[i].refused;
+}
+
+/* The reported size, or the last known one, or 0. */
+static int64_t get_size(const struct cluster_view *v, const struct plan_intent *in)
+{
+	const uint64_t topic_key = fsm_topic_key_of(in->topic, in->topic_id);
+	const struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, (uint32_t)in->partition, topic_key };
+	const double most = 1e15; /* Keeps the conversion defined. */
+	double bytes;
+	const bool is_known = view_partition_stat(v, topic_key, (uint32_t)in->partition, STR_LIT("bytes"), &bytes) ||
+	                      fsm_load_last_size(v->reports, key, &bytes);
+	return is_known && bytes > 0 ? (int64_t)fmin(bytes, most) : 0;
+}
+
+void plan_note_start(const struct cluster_view *v, const struct plan_intent *in)
+{
+	if (in->abort)
+		return;
+	if (in->leader.len > 0)
+		recent_add(v->recent, (struct recent_total){ .at_s = v->leader_for_s, .transfers = 1 });
+	else if (in->to.len > 0)
+		recent_add(v->recent, (struct recent_total){ .at_s = v->leader_for_s,
+		                                             .moves = 1,
+		                                             .bytes = v->scope ? 0 : get_size(v, in) });
 }
 
 void plan_add_intent(struct entry_builder *b, const struct plan_intent *in, int64_t max_moves, bool legacy)

@@ -54,6 +54,9 @@ MUST_CHECK int plan_load_intent(const struct cluster_view *v, struct arena *a, s
 /* Adds the command. With `max_moves` 0 the state machine does not limit moves. `legacy` is for fsm_add_election. */
 void plan_add_intent(struct entry_builder *b, const struct plan_intent *in, int64_t max_moves, bool legacy);
 
+/* Counts a move or a leadership transfer among the view's recent ones. */
+void plan_note_start(const struct cluster_view *v, const struct plan_intent *in);
+
 /* Asks and judges. ERR_INVALID when no policy in force answered, else ERR_* of the store. `view` has no sandbox yet. */
 MUST_CHECK int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                          struct arena *a, struct plan_result *out, struct sandbox_fault *fault);

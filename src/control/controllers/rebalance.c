@@ -55,7 +55,11 @@ static size_t propose(struct passes *p, const struct plan_intent *in, size_t cou
 		add_intent(p, &b, &in[n++]);
 	while (n < count && n < ENTRY_TRANSFERS && (p->lane.lv.view.scope || (in[0].leader.len && in[n].leader.len)) &&
 	       !in[n].refused && str_eq(in[n].goal, in->goal));
-	return pass_propose_for(p, POLICY_REBALANCE, in->goal, &b, n) ? n : 0;
+	if (!pass_propose_for(p, POLICY_REBALANCE, in->goal, &b, n))
+		return 0;
+	for (size_t i = 0; i < n; i++)
+		plan_note_start(&p->lane.lv.view, &in[i]);
+	return n;
 }
 
 static void note_refused(struct passes *p, const struct plan_intent *in, size_t *shown)
@@ -76,6 +80,15 @@ static bool has_valid_intent(const struct plan_result *plan)
 	return false;
 }
 
+/* A pace that was measured under other limits says nothing about the time left. */
+static void publish_copy_rates(struct passes *p, struct buf *given)
+{
+	const int64_t setting = p->lane.lv.view.settings[FSM_SETTING_MAX_COPY_RATE];
+	if (copy_rates_replace(&p->lane.shared->copy_rates, given) || setting != p->paced_copy_rate)
+		p->pace = (struct move_pace){ 0 };
+	p->paced_copy_rate = setting;
+}
+
 /* `scope` is the one that the view shows, or NULL. */
 static void run_plan(struct passes *p, struct view_scope *scope, struct backlog_turn *queue)
 {
@@ -85,15 +98,19 @@ static void run_plan(struct passes *p, struct view_scope *scope, struct backlog_
 	struct sandbox_fault fault;
 	size_t shown = 0;
 	const uint64_t began_ns = clock_mono_ns();
-	struct buf obstacles = { 0 };
+	struct buf obstacles = { 0 }, copy_rates = { 0 };
 	lv->view.obstacles = &obstacles;
+	lv->view.copy_rates = scope ? NULL : &copy_rates;
 	int rc = plan_call(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan, &fault);
 	const bool has_failed = rc == ERR_INVALID;
 	if (has_failed) {
 		buf_clear(&obstacles);
+		buf_clear(&copy_rates);
 		rc = plan_call_repairs(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan, &fault);
 	}
-	lv->view.obstacles = NULL;
+	lv->view.obstacles = lv->view.copy_rates = NULL;
+	if (!scope)
+		publish_copy_rates(p, &copy_rates);
 	if (rc == 0) {
 		plan_check_allowed(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan);
 		obstacles_note_plan(p, &plan, &obstacles);

@@ -248,6 +248,7 @@ static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 		atomic_store(&p->lane.shared->leaders_accused, 0);
 	} else {
 		audit_reset(p);
+		copy_rates_forget(&p->lane.shared->copy_rates);
 		worklists_clear(&p->lane.lv.worklists);
 	}
 }
@@ -315,6 +316,8 @@ static void run_passes(struct passes *p, uint64_t now_ms)
 		placement_sweep(p, now_ms);
 	if (now_ms >= p->next_look_ms && p->outstanding == 0) {
 		p->next_look_ms = now_ms + LOOK_MS;
+		if (lane_is_paused(&p->lane, POLICY_REBALANCE) || p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES] <= 0)
+			copy_rates_pause(&p->lane.shared->copy_rates);
 		supervisor_turn(p, now_ms);
 		workers_turn(p);
 		minimums_turn(p);

@@ -14,6 +14,7 @@ void lane_shared_init(struct lane_shared *c, const struct lane_host *host, void 
 	c->host_state = host_state;
 	c->fsm = fsm;
 	pending_init(&c->pending);
+	copy_rates_init(&c->copy_rates);
 	pthread_mutex_init(&c->violations.lock, NULL);
 	pthread_mutex_init(&c->queue.lock, NULL);
 }
@@ -21,6 +22,7 @@ void lane_shared_init(struct lane_shared *c, const struct lane_host *host, void 
 void lane_shared_fini(struct lane_shared *c)
 {
 	pending_fini(&c->pending);
+	copy_rates_fini(&c->copy_rates);
 	pthread_mutex_destroy(&c->violations.lock);
 	buf_fini(&c->violations.list);
 	pthread_mutex_destroy(&c->queue.lock);

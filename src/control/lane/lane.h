@@ -10,6 +10,7 @@
 #include "base/wake.h"
 #include "control/calls/audit.h"
 #include "control/calls/place.h"
+#include "control/lane/copy_rates.h"
 #include "control/lane/decisions.h"
 #include "control/lane/host.h"
 #include "control/view/survey.h"
@@ -58,6 +59,7 @@ struct lane_shared {
 	_Atomic bool failing_over;        /* the failover lane has proposals in flight */
 	_Atomic uint64_t wakeups;         /* calls of svc_control_wake */
 	struct pending pending;
+	struct copy_rates copy_rates;
 	struct {
 		pthread_mutex_t lock;
 		struct violations found; /* by the last complete audit; its own `list` is not valid */
@@ -81,6 +83,7 @@ struct lane_view {
 	struct buf log;
 	struct survey_cache surveys;
 	struct worklists worklists;
+	struct recent recent; /* Only the pass lane of a server adds to it. */
 	struct node_status status;
 };
 

@@ -73,6 +73,7 @@ struct passes {
 	struct supervisor supervisor;
 	struct audit_round audit;
 	struct move_pace pace;
+	int64_t paced_copy_rate;  /* the setting max_copy_rate under which `pace` was measured */
 	struct buf restless;      /* see churn.h */
 	struct fsm_lease fences;  /* those that are being timed, */
 	uint64_t fences_since_ms; /* and since when */

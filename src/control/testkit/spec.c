@@ -102,6 +102,7 @@ struct spec_cluster *spec_push_cluster(lua_State *L)
 	lua_setmetatable(L, -2);
 	*box = mem_zalloc(sizeof(**box));
 	(*box)->surveys.is_exact = true;
+	(*box)->view.recent = &(*box)->recent;
 	return *box;
 }
 
@@ -364,6 +365,9 @@ void spec_push_borrowed(lua_State *L, struct fsm *fsm, const struct cluster_view
 	c->view = *view;
 	worklists_copy(&c->worklists, view->worklists);
 	c->view.worklists = &c->worklists;
+	if (view->recent)
+		c->recent = *view->recent;
+	c->view.recent = &c->recent;
 	memcpy(c->servers, view->servers, view->server_count * sizeof(c->servers[0]));
 	c->view.servers = c->servers;
 	c->view.scratch = &c->scratch;

@@ -281,6 +281,7 @@ static LUA_JUMPS void step_leader(lua_State *L, struct spec_cluster *c)
 	c->view.term++;
 	if (c->has_reporters) {
 		c->view.leader_for_s = 0;
+		c->recent.count = 0;
 		fsm_reports_forget(c->view.reports);
 	}
 	for (size_t i = 0; i < c->view.server_count; i++)

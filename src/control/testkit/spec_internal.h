@@ -59,6 +59,7 @@ struct spec_cluster {
 	struct arena step;  /* their strings */
 	struct view_server servers[SPEC_SERVERS_MAX];
 	struct cluster_view view;
+	struct recent recent;
 	struct worklists worklists;
 	struct worklists audited; /* during veena.audit */
 	struct survey_cache surveys;
@@ -131,6 +132,10 @@ LUA_JUMPS enum move_cause spec_read_cause(lua_State *L, const struct spec_cluste
 
 /* Reads the item of `members` that is on top of the stack. */
 LUA_JUMPS void spec_add_member(lua_State *L, struct spec_cluster *c);
+
+/* ---- spec_recent.c ---- */
+
+LUA_JUMPS void spec_read_recent(lua_State *L, struct spec_cluster *c); /* of the description at 1 */
 
 /* ---- spec_records.c ---- */
 

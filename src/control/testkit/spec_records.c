@@ -616,6 +616,7 @@ void spec_read_description(lua_State *L, struct spec_cluster *c)
 	fsm_fleet_inherit(&c->view.fleet, STR_LIT(""), STR_LIT(""));
 	read_settings(L, c, 1);
 	read_overview(L, c);
+	spec_read_recent(L, c);
 	spec_each(L, c, 1, "servers", add_server);
 	spec_each(L, c, 1, "members", spec_add_member);
 	spec_each(L, c, 1, "topics", add_topic);

@@ -13,7 +13,8 @@
 
 #define FIRST_SESSION STR_LIT("0000000000000001")
 /* A member that is described without features stands for a broker with these. */
-#define PLAIN_FEATURES (BROKER_LEASE | BROKER_MIN_IN_SYNC | BROKER_FENCING | BROKER_LOG_ENDS | BROKER_PROTOCOL_6)
+#define PLAIN_FEATURES                                                                                                 \
+	(BROKER_LEASE | BROKER_MIN_IN_SYNC | BROKER_FENCING | BROKER_LOG_ENDS | BROKER_PROTOCOL_6 | BROKER_COPY_RATE)
 
 struct spec_registration {
 	struct str id;

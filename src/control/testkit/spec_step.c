@@ -35,6 +35,7 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	c->view.now_s = from->view.now_s;
 	c->view.steady_ms = from->view.steady_ms;
 	c->view.leader_for_s = from->view.leader_for_s;
+	c->recent = from->recent;
 	c->view.term = from->view.term;
 	c->view.leader = arena_str(&c->arena, from->view.leader);
 	c->view.reports = fsm_reports_copy(from->view.reports);
@@ -176,6 +177,13 @@ static LUA_JUMPS void add_election(lua_State *L, struct spec_cluster *c, const s
 	fsm_add_election(&c->builder, &election, p.set.epoch, false);
 }
 
+static void note_start(struct spec_cluster *c, const struct spec_cluster *from, const struct plan_intent *in)
+{
+	struct cluster_view v = from->view;
+	v.recent = &c->recent;
+	plan_note_start(&v, in);
+}
+
 static LUA_JUMPS void apply_partition(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, struct str topic)
 {
 	struct plan_intent in = { .topic = topic,
@@ -195,6 +203,8 @@ static LUA_JUMPS void apply_partition(lua_State *L, struct spec_cluster *c, stru
 		spec_apply_abort(L, c, &from->view, topic, in.partition);
 	} else if (elects && !in.abort) {
 		add_election(L, c, &from->view, &in);
+		if (fsm_member_is_serving(fsm_members_find(from->view.members, s.owner.owner))) /* not a failover */
+			note_start(c, from, &in);
 	} else if (s.owner.owner.len == 0 && s.set.count == 0 && !in.abort) {
 		const bool replicated = lua_getfield(L, -2, "replicas") == LUA_TTABLE;
 		const struct str_list owners = replicated ? spec_check_ids(L, c) : (struct str_list){ &in.to, 1 };
@@ -204,6 +214,7 @@ static LUA_JUMPS void apply_partition(lua_State *L, struct spec_cluster *c, stru
 		                  &owners, replicated, false);
 	} else if (plan_load_intent(&from->view, &c->step, &in) == 0) {
 		plan_add_intent(&c->builder, &in, 0, false);
+		note_start(c, from, &in);
 		if (fsm_get_format(from->view.txn) >= FSM_FORMAT_7)
 			fsm_add_move_cause(&c->builder, topic, in.partition, in.to, in.cause);
 	} else {

@@ -215,6 +215,21 @@ static LUA_JUMPS void push_touched(lua_State *L, const struct spec_leader *leade
 	}
 }
 
+/* Sets the field `copy_rates` to the limit of each broker that a rule has given one, once a plan has asked the rules.
+ */
+static LUA_JUMPS void set_copy_rates(lua_State *L, struct spec_leader *leader)
+{
+	struct copy_rates *rates = &leader->shared.copy_rates;
+	const struct view_copy_rate *given = (const void *)rates->given.data;
+	const int64_t setting = leader->cluster->view.settings[FSM_SETTING_MAX_COPY_RATE];
+	if (!rates->is_planned)
+		return;
+	lua_newtable(L);
+	for (size_t i = 0; i < rates->given.len / sizeof(*given); i++)
+		lua_set_integer(L, given[i].member, copy_rates_get(rates, str_of(given[i].member), setting));
+	lua_setfield(L, -2, "copy_rates");
+}
+
 /* controller.turn(cluster, policies, options): see veena.TurnOptions and veena.Turn. */
 static LUA_JUMPS int turn(lua_State *L)
 {
@@ -254,6 +269,7 @@ static LUA_JUMPS int turn(lua_State *L)
 	if (get_flag(L, AT_OPTIONS, "lists_touched")) {
 		push_touched(L, leader);
 		lua_setfield(L, -2, "touched");
+		set_copy_rates(L, leader);
 	}
 	return 1;
 }
@@ -280,6 +296,15 @@ static LUA_JUMPS int is_broker_down(lua_State *L)
 	if (fsm_get_broker(v->txn, str_of(luaL_checkstring(L, 2)), &broker) != 0)
 		return luaL_error(L, "the state could not be read");
 	lua_pushboolean(L, broker.beside && broker.status != FSM_BROKER_ACTIVE);
+	return 1;
+}
+
+/* controller.obeys_copy_rate(cluster, id). A member that is described without features does. */
+static LUA_JUMPS int obeys_copy_rate(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct fsm_member *m = fsm_members_find(v->members, str_of(luaL_checkstring(L, 2)));
+	lua_pushboolean(L, m && (m->features == 0 || (m->features & BROKER_COPY_RATE)));
 	return 1;
 }
 
@@ -315,6 +340,7 @@ static LUA_JUMPS int open_controller(lua_State *L)
 		{ "is_broker_down", is_broker_down },
 		{ "label", spec_label },
 		{ "list_holders", spec_list_holders },
+		{ "obeys_copy_rate", obeys_copy_rate },
 		{ "reassign", spec_reassign },
 		{ "register_members", spec_register_members },
 		{ "mark_unresponsive", spec_mark_unresponsive },

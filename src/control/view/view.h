@@ -19,6 +19,7 @@
 #include "base/entry.h"
 #include "base/rand.h"
 #include "control/sandbox/sandbox.h"
+#include "control/view/recent.h"
 #include "fsm/fleet.h"
 #include "fsm/members/members.h"
 #include "fsm/settings.h"
@@ -74,6 +75,13 @@ struct view_obstacle {
 	uint64_t unchecked; /* without a code: the replicas that the policy did not get to */
 };
 
+/* What a rule of the rebalance has given a broker in place of the setting max_copy_rate. */
+struct view_copy_rate {
+	char member[MEMBER_ID_MAX + 1];
+	char rule[64 + 1];
+	int64_t rate; /* 0 means no limit */
+};
+
 struct cluster_view {
 	struct store_txn *txn;
 	const struct fsm_members *members;
@@ -120,6 +128,8 @@ struct cluster_view {
 	bool ignores_bytes; /* The active rebalance policy does not even out bytes; see view_balances_bytes. */
 	struct fsm_fleet fleet;
 	struct buf *obstacles;  /* of struct view_obstacle, one for each member; may be NULL */
+	struct buf *copy_rates; /* receives struct view_copy_rate, one for each member; may be NULL */
+	struct recent *recent;  /* Its times are those of `leader_for_s`. May be NULL. */
 	struct str trial_drain; /* the member whose drain is only being predicted, or empty */
 	int64_t settings[FSM_SETTING_COUNT];
 	struct arena *scratch; /* of one method call: reset when the next begins */

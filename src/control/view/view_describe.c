@@ -81,6 +81,11 @@ VIEW_SHOW(other_topics)
 		view_put_integer(out, name, (int64_t)count);
 }
 
+VIEW_SHOW(recent)
+{
+	recent_write(s->v->recent, s->v->leader_for_s, name, out->w);
+}
+
 VIEW_SHOW(settings)
 {
 	const struct cluster_view *v = s->v;

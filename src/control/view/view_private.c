@@ -3,6 +3,7 @@
  * Each name begins with `engine_`, by which a push recognises a use and warns of it. Add every new method that exists
  * for the engine here, because policies may rely on all others. */
 #include <lauxlib.h>
+#include <math.h>
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
@@ -71,7 +72,45 @@ static LUA_JUMPS int layout_sources(lua_State *L)
 	return 1;
 }
 
+/* engine_recent(seconds) returns { moves, bytes, transfers, known_s } for that period; see recent.h. */
+static LUA_JUMPS int recent(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const double period_s = luaL_checknumber(L, 2);
+	const struct recent_total sum = recent_sum(v->recent, v->leader_for_s, period_s);
+	lua_createtable(L, 0, 4);
+	lua_set_integer(L, "moves", sum.moves);
+	lua_pushnumber(L, (lua_Number)sum.bytes);
+	lua_setfield(L, -2, "bytes");
+	lua_set_integer(L, "transfers", sum.transfers);
+	lua_set_integer(L, "known_s", (int64_t)fmax(0, fmin(fmin(period_s, RECENT_S), v->leader_for_s)));
+	return 1;
+}
+
+/* engine_set_copy_rate(member, rate, rule) replaces the setting max_copy_rate for that member, until the next plan. */
+static LUA_JUMPS int set_copy_rate(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct fsm_setting_info *setting = &fsm_settings[FSM_SETTING_MAX_COPY_RATE];
+	struct view_copy_rate given = { .rate = luaL_checkinteger(L, 3) };
+	luaL_argcheck(L, given.rate >= setting->least && given.rate <= setting->most, 3, "out of range");
+	snprintf(given.member, sizeof(given.member), "%s", luaL_checkstring(L, 2));
+	snprintf(given.rule, sizeof(given.rule), "%s", luaL_checkstring(L, 4));
+	if (!v->copy_rates || !fsm_members_find(v->members, str_of(given.member)))
+		return 0;
+	/* A policy can begin several passes in one run, and the first one counts. */
+	const struct view_copy_rate *earlier = (const void *)v->copy_rates->data;
+	for (size_t i = 0; i < v->copy_rates->len / sizeof(given); i++) {
+		if (strcmp(earlier[i].member, given.member) == 0)
+			return 0;
+	}
+	buf_put(v->copy_rates, &given, sizeof(given));
+	return 0;
+}
+
 const luaL_Reg view_private_methods[] = {
+	{ "engine_recent", recent },
+	{ "engine_set_copy_rate", set_copy_rate },
 	{ "engine_try_layout", try_layout },
 	{ "engine_try_rule", try_rule },
 	{ "engine_refusal", refusal },

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/workers/runs.h"
+#include "service/members/copy_rate.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
 #include "service/partitions/queue.h"
@@ -113,6 +114,7 @@ void svc_put_move(struct json_writer *w, struct svc *s, struct store_txn *txn, c
 {
 	struct fsm_move_watch watch;
 	const bool is_watched = txn && fsm_get_move_watch(s->shared->reports, m, &watch);
+	const struct fsm_member *target = fsm_members_find(members, m->target);
 	const char *to = status_of(members, m->target);
 	const struct fsm_move_watch unwatched = { 0 };
 	const uint64_t stuck_s = txn ? svc_handover_stuck_s(s, txn, m->topic, m->partition, m->move_id) : 0;
@@ -139,6 +141,8 @@ void svc_put_move(struct json_writer *w, struct svc *s, struct store_txn *txn, c
 		json_field_bool(w, "pinned", true);
 	if (txn)
 		put_progress(w, m, svc_move_status(s, txn, m));
+	if (txn && target && (target->features & BROKER_COPY_RATE))
+		svc_put_copy_rate(s, m->target, w);
 	if (m->kind != FSM_MOVE_OWNER) {
 		json_field_cstr(w, "kind", fsm_move_kind_names[m->kind]);
 		json_field_str(w, "source", m->source);

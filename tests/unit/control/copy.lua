@@ -46,7 +46,7 @@ end
 
 local READS = {
 	members = with(), servers = with(), moves = with(), copying = with(), evidence = with(), overview = with(),
-	returning = with(), fleet = with(true, true), stalled = with(1),
+	returning = with(), fleet = with(true, true), stalled = with(1), engine_recent = with(3600),
 	member = for_members(call), load = for_members(call), counts = for_members(call), holdings = for_members(call),
 	owned = for_members(iterate), copies = for_members(iterate),
 	lightest = for_members(function(c, method, id) return method(c, id, "rate") end),
@@ -90,7 +90,7 @@ local READS = {
 local NOT_READS = "log blocked unchecked expose layout call_layout try_layout hook_failed allowed random worklist " ..
 	"try_rule rule_failed check_params try_read_only reachable " ..
 	"engine_try_layout engine_try_rule engine_refusal engine_balances_bytes engine_layout_sources " ..
-	"examined audit_part audited violation engine_unprotected engine_last_unprotected outcome apply after with report"
+	"engine_set_copy_rate examined audit_part audited violation engine_unprotected engine_last_unprotected outcome apply after with report"
 
 local function walk(c)
 	local all = { index = c.index, now = c.now, leader = c.leader, term = c.term, leader_for_s = c.leader_for_s }
@@ -271,7 +271,7 @@ end
 
 local function check_described()
 	check("described", veena.cluster {
-		format = 6,
+		format = 6, recent = { { age_s = 70, moves = 1, bytes = 9 }, { age_s = 5, transfers = 2 } },
 		members = { { id = "a", stalled_from = "b", fault = "failed", drain_rank = 7, draining = true }, "b", "c",
 			{ id = "d", placeable = false, last_resort = true, evidence = { avoid = { active = true, for_s = 60 } } },
 			{ id = "e", evidence = { demote = { active = true, for_s = 60 } } } },

@@ -131,6 +131,16 @@ describe("a rebalance policy with rules", function()
 			push("move.bytes < 9", 200)
 		end)
 
+	Fleet.case("waits for the upgrade if it sets a copy rate or reads the recent past, as the setting does",
+		{ servers = FORMAT_7, brokers = 1 }, function(fleet)
+			for _, hook in ipairs { "copy_rate=function() end",
+				"may_start = function(p) return p.recent(60).moves < 2 end" } do
+				local text = '--!veena 2\nreturn require("shipped.rebalance").with{ name = "r", ' .. hook .. " }"
+				assert.equal("held_back", fleet.node:put("/v1/policies/rebalance", { source = text }, 412).json.code)
+			end
+			assert.equal("held_back", fleet.node:patch("/v1/settings", { max_copy_rate = 5000 }, 412).json.code)
+		end)
+
 	Fleet.case("of a layout needs a newer format than 0.7.0's only if plan.params is the engine's",
 		{ servers = FORMAT_7, brokers = 1 }, function(fleet)
 			local template = '--!veena 2\nreturn require("shipped.layout").with{ name = "few", '

@@ -116,7 +116,7 @@ paths:
               examples:
                 by_leader:
                   summary: "GET /v1/assignments?owner=b1"
-                  value: {"assignments":[{"topic":"orders","topic_id":"39f038f0dcc148f3","partition":0,"state":"placed","owner_id":"b1","version":15,"log_epoch":1,"leader_epoch":1,"replicas":[{"id":"b1","in_sync":true},{"id":"b2","in_sync":true}],"condition":{"state":"online","level":"ok"}}],"next_page_token":""}
+                  value: {"assignments":[{"topic":"orders","topic_id":"f381dbf20582715f","partition":0,"state":"placed","owner_id":"b1","version":16,"log_epoch":1,"leader_epoch":1,"replicas":[{"id":"b1","in_sync":true},{"id":"b2","in_sync":true}],"condition":{"state":"online","level":"ok"}}],"next_page_token":""}
               schema: { $ref: "#/components/schemas/assignment_list" }
           description: OK
           headers:
@@ -146,7 +146,7 @@ paths:
         "200":
           content:
             application/json:
-              examples: { wait: { summary: "POST /v1/barrier", value: {"index":20} } }
+              examples: { wait: { summary: "POST /v1/barrier", value: {"index":21} } }
               schema: { $ref: "#/components/schemas/barrier" }
           description: OK
           headers:
@@ -265,7 +265,7 @@ paths:
               examples:
                 list:
                   summary: "GET /v1/cluster/maintenance"
-                  value: {"members":[{"id":"b3","reason":"kernel upgrade","author":"admin","since":1798890615,"until":1798894215,"leads":0,"up":true}]}
+                  value: {"members":[{"id":"b3","reason":"kernel upgrade","author":"admin","since":1799042657,"until":1799046257,"leads":0,"up":true}]}
               schema: { $ref: "#/components/schemas/maintenance_list" }
           description: OK
           headers:
@@ -887,7 +887,7 @@ paths:
               examples:
                 list:
                   summary: "GET /v1/cluster/moves"
-                  value: {"moves":[{"topic":"orders","partition":0,"from":"b1","to":"b3","from_status":"alive","to_status":"alive","topic_id":"39f038f0dcc148f3","move_id":0,"kind":"replace","source":"b2"}]}
+                  value: {"moves":[{"topic":"orders","partition":0,"from":"b1","to":"b3","from_status":"alive","to_status":"alive","topic_id":"f381dbf20582715f","move_id":0,"kind":"replace","source":"b2"}]}
               schema: { $ref: "#/components/schemas/move_list" }
           description: OK
           headers:
@@ -982,7 +982,7 @@ paths:
               examples:
                 abort:
                   summary: "POST /v1/cluster/moves/orders/0/abort"
-                  value: {"move":{"topic":"orders","partition":0,"from":"b1","to":"b3","from_status":"alive","to_status":"alive","topic_id":"39f038f0dcc148f3","move_id":0,"kind":"replace","source":"b2"},"note":"move aborted: the source keeps the partition, and the target discards its copy"}
+                  value: {"move":{"topic":"orders","partition":0,"from":"b1","to":"b3","from_status":"alive","to_status":"alive","topic_id":"f381dbf20582715f","move_id":0,"kind":"replace","source":"b2"},"note":"move aborted: the source keeps the partition, and the target discards its copy"}
               schema: { $ref: "#/components/schemas/aborted_move" }
           description: Accepted
           headers:
@@ -1033,7 +1033,7 @@ paths:
               examples:
                 list:
                   summary: "GET /v1/cluster/servers"
-                  value: [{"id":"n1","cluster_addr":"127.0.0.1:21302","http_addr":"127.0.0.1:21301","voter":true,"leader":true,"match_index":28,"lag":0,"contact_ms":0,"build":"0.7.0+5c42f987-dirty","promotable":false}]
+                  value: [{"id":"n1","cluster_addr":"127.0.0.1:22502","http_addr":"127.0.0.1:22501","voter":true,"leader":true,"match_index":29,"lag":0,"contact_ms":0,"build":"0.8.0+71b6c7ae","promotable":false}]
               schema: { $ref: "#/components/schemas/server_list" }
           description: OK
           headers:
@@ -1244,7 +1244,7 @@ paths:
               examples:
                 get:
                   summary: "GET /v1/control"
-                  value: {"control":[{"kind":"placement","paused":false},{"kind":"rebalance","paused":true,"reason":"Black Friday","author":"admin","since":1798890615,"until":1798977015},{"kind":"liveness","paused":false},{"kind":"drain","paused":false},{"kind":"failover","paused":false},{"kind":"admission","paused":false}]}
+                  value: {"control":[{"kind":"placement","paused":false},{"kind":"rebalance","paused":true,"reason":"Black Friday","author":"admin","since":1799042657,"until":1799129057},{"kind":"liveness","paused":false},{"kind":"drain","paused":false},{"kind":"failover","paused":false},{"kind":"admission","paused":false}]}
               schema: { $ref: "#/components/schemas/control" }
           description: OK
           headers:
@@ -1430,7 +1430,7 @@ paths:
               examples:
                 get:
                   summary: "GET /v1/health"
-                  value: {"status":"healthy","node":"n1","cluster_id":"0ca6597d0f1b132a","leader":"n1","stale":false,"reasons":[{"code":"few_voters","severity":"notice","message":"a cluster needs three voters to tolerate a server failure","scope":"servers","remedy":"Add servers."}],"quorum":{"available":true,"voters":1,"healthy_voters":1,"fault_tolerance":0},"servers":[{"id":"n1","voter":true,"http_addr":"127.0.0.1:21301","state":"healthy"}],"members":{"alive":4,"down":0},"partitions":{"offline":0,"under_replicated":0,"below_min_in_sync":0}}
+                  value: {"status":"healthy","node":"n1","cluster_id":"b8602a1ba5a2cc53","leader":"n1","stale":false,"reasons":[{"code":"few_voters","severity":"notice","message":"a cluster needs three voters to tolerate a server failure","scope":"servers","remedy":"Add servers."}],"quorum":{"available":true,"voters":1,"healthy_voters":1,"fault_tolerance":0},"servers":[{"id":"n1","voter":true,"http_addr":"127.0.0.1:22501","state":"healthy"}],"members":{"alive":4,"down":0},"partitions":{"offline":0,"under_replicated":0,"below_min_in_sync":0}}
               schema: { $ref: "#/components/schemas/cluster_health" }
           description: OK
           headers:
@@ -2255,7 +2255,7 @@ paths:
               examples:
                 get:
                   summary: "GET /v1/settings"
-                  value: {"max_moves":4,"dead_after_s":3600,"failover_after_s":600,"member_heartbeat_ms":5000,"min_voters":3,"replica_lag":4096,"replica_stall_s":15,"default_partitions":3,"max_partitions":108,"max_transfers":256,"move_stall_s":60,"site_tag":"rack","subsite_tags":"","pool_tag":"","weight_tag":"","max_disk":0.85}
+                  value: {"max_moves":4,"dead_after_s":3600,"failover_after_s":600,"member_heartbeat_ms":5000,"min_voters":3,"replica_lag":4096,"replica_stall_s":15,"default_partitions":3,"max_partitions":108,"max_transfers":256,"move_stall_s":60,"max_copy_rate":0,"site_tag":"rack","subsite_tags":"","pool_tag":"","weight_tag":"","max_disk":0.85}
               schema: { $ref: "#/components/schemas/settings" }
           description: OK
           headers:
@@ -2293,7 +2293,7 @@ paths:
               examples:
                 set:
                   summary: "PATCH /v1/settings"
-                  value: {"max_moves":4,"dead_after_s":3600,"failover_after_s":600,"member_heartbeat_ms":5000,"min_voters":3,"replica_lag":4096,"replica_stall_s":15,"default_partitions":3,"max_partitions":108,"max_transfers":256,"move_stall_s":60,"site_tag":"rack","subsite_tags":"","pool_tag":"","weight_tag":"","max_disk":0.85}
+                  value: {"max_moves":4,"dead_after_s":3600,"failover_after_s":600,"member_heartbeat_ms":5000,"min_voters":3,"replica_lag":4096,"replica_stall_s":15,"default_partitions":3,"max_partitions":108,"max_transfers":256,"move_stall_s":60,"max_copy_rate":0,"site_tag":"rack","subsite_tags":"","pool_tag":"","weight_tag":"","max_disk":0.85}
               schema: { anyOf: [{ $ref: "#/components/schemas/settings" }, { $ref: "#/components/schemas/dry_run" }] }
           description: "OK, or the result of a dry run"
           headers:
@@ -2324,7 +2324,7 @@ paths:
               examples:
                 get:
                   summary: "GET /v1/status"
-                  value: {"id":"n1","cluster_id":"0ca6597d0f1b132a","build":"0.7.0+5c42f987-dirty","role":"leader","term":2,"leader":"n1","leader_addr":"127.0.0.1:21302","commit_index":20,"applied_index":20,"log_first":1,"log_last":20,"snapshot_index":0,"contact_ms":2,"caught_up":true,"ready":true,"entry_types":{"max":165,"build_max":165,"cluster_min":165},"database":{"format":7,"verified":true,"disputed":false},"held_back":[],"voters":["n1"],"learners":[],"paused":[],"policy_faults":[],"alarms":[],"digest":{"index":20,"value":"232af48021d54a81"},"disk":{"free":23922528256,"total":25273536512},"members":{"alive":4,"dead":0,"draining":0},"uptime_s":1}
+                  value: {"id":"n1","cluster_id":"b8602a1ba5a2cc53","build":"0.8.0+71b6c7ae","role":"leader","term":2,"leader":"n1","leader_addr":"127.0.0.1:22502","commit_index":21,"applied_index":21,"log_first":1,"log_last":21,"snapshot_index":0,"contact_ms":2,"caught_up":true,"ready":true,"entry_types":{"max":168,"build_max":168,"cluster_min":168},"database":{"format":8,"verified":true,"disputed":false},"held_back":[],"voters":["n1"],"learners":[],"paused":[],"policy_faults":[],"alarms":[],"digest":{"index":21,"value":"51bd068150976da5"},"disk":{"free":24972201984,"total":25273536512},"members":{"alive":4,"dead":0,"draining":0},"uptime_s":1}
               schema: { $ref: "#/components/schemas/status" }
           description: OK
           headers:
@@ -2400,7 +2400,7 @@ paths:
               examples:
                 list:
                   summary: "GET /v1/tokens?username=ann"
-                  value: {"tokens":[{"id":"53085bb64ef98482","username":"ann","note":"monitoring","created_by":"admin","created_at_ms":1798890615991,"expires_at_ms":1798977015991,"expired":false}],"next_page_token":""}
+                  value: {"tokens":[{"id":"a264a5ed808f9735","username":"ann","note":"monitoring","created_by":"admin","created_at_ms":1799042657216,"expires_at_ms":1799129057216,"expired":false}],"next_page_token":""}
               schema: { $ref: "#/components/schemas/token_list" }
           description: OK
           headers:
@@ -2433,7 +2433,7 @@ paths:
               examples:
                 create:
                   summary: "POST /v1/tokens"
-                  value: {"id":"53085bb64ef98482","username":"ann","note":"monitoring","created_by":"admin","created_at_ms":1798890615991,"expires_at_ms":1798977015991,"expired":false,"token":"veena_53085bb64ef98482_SECRET"}
+                  value: {"id":"a264a5ed808f9735","username":"ann","note":"monitoring","created_by":"admin","created_at_ms":1799042657216,"expires_at_ms":1799129057216,"expired":false,"token":"veena_a264a5ed808f9735_SECRET"}
               schema: { $ref: "#/components/schemas/new_token" }
           description: Created
           headers:
@@ -2520,7 +2520,7 @@ paths:
               examples:
                 list:
                   summary: "GET /v1/topics?label=team%3Dshop&limit=10"
-                  value: {"topics":[{"name":"orders","id":"39f038f0dcc148f3","partitions":1,"retention_ms":86400000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1798890615,"owner":"admin","role":"standalone","replicas":2,"unclean":false,"labels":{"team":"shop"}}],"next_page_token":""}
+                  value: {"topics":[{"name":"orders","id":"f381dbf20582715f","partitions":1,"retention_ms":86400000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1799042657,"owner":"admin","role":"standalone","replicas":2,"unclean":false,"labels":{"team":"shop"}}],"next_page_token":""}
               schema: { $ref: "#/components/schemas/topic_list" }
           description: OK
           headers:
@@ -2572,10 +2572,10 @@ paths:
               examples:
                 create:
                   summary: "POST /v1/topics"
-                  value: {"name":"orders","id":"39f038f0dcc148f3","partitions":1,"retention_ms":604800000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1798890615,"owner":"admin","role":"standalone","replicas":2,"unclean":false,"labels":{"team":"shop"}}
+                  value: {"name":"orders","id":"f381dbf20582715f","partitions":1,"retention_ms":604800000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1799042657,"owner":"admin","role":"standalone","replicas":2,"unclean":false,"labels":{"team":"shop"}}
                 create_second:
                   summary: "POST /v1/topics"
-                  value: {"name":"audit","id":"f64836a3cd6df477","partitions":1,"retention_ms":604800000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1798890615,"owner":"admin","role":"standalone","replicas":1,"unclean":false,"labels":{}}
+                  value: {"name":"audit","id":"96234faae4f4ca62","partitions":1,"retention_ms":604800000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1799042657,"owner":"admin","role":"standalone","replicas":1,"unclean":false,"labels":{}}
               schema: { $ref: "#/components/schemas/topic" }
           description: Created
           headers:
@@ -2654,7 +2654,7 @@ paths:
               examples:
                 get:
                   summary: "GET /v1/topics/orders"
-                  value: {"name":"orders","id":"39f038f0dcc148f3","partitions":1,"retention_ms":86400000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1798890615,"owner":"admin","role":"standalone","replicas":2,"unclean":false,"labels":{"team":"shop"},"schema_version":0,"partition_stats":[{"index":0,"owner_node":"b1","owner_liveness":"alive"}]}
+                  value: {"name":"orders","id":"f381dbf20582715f","partitions":1,"retention_ms":86400000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1799042657,"owner":"admin","role":"standalone","replicas":2,"unclean":false,"labels":{"team":"shop"},"schema_version":0,"partition_stats":[{"index":0,"owner_node":"b1","owner_liveness":"alive"}]}
               schema: { $ref: "#/components/schemas/topic_detail" }
           description: OK
           headers:
@@ -2696,7 +2696,7 @@ paths:
               examples:
                 alter:
                   summary: "PATCH /v1/topics/orders"
-                  value: {"name":"orders","id":"39f038f0dcc148f3","partitions":1,"retention_ms":86400000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1798890615,"owner":"admin","role":"standalone","replicas":2,"unclean":false,"labels":{"team":"shop"}}
+                  value: {"name":"orders","id":"f381dbf20582715f","partitions":1,"retention_ms":86400000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1799042657,"owner":"admin","role":"standalone","replicas":2,"unclean":false,"labels":{"team":"shop"}}
               schema: { anyOf: [{ $ref: "#/components/schemas/topic" }, { $ref: "#/components/schemas/dry_run" }] }
           description: "OK, or the result of a dry run"
           headers:
@@ -2735,7 +2735,7 @@ paths:
               examples:
                 list:
                   summary: "GET /v1/topics/orders/assignments"
-                  value: {"assignments":[{"topic":"orders","topic_id":"39f038f0dcc148f3","partition":0,"state":"placed","owner_id":"b1","version":15,"log_epoch":1,"leader_epoch":1,"replicas":[{"id":"b1","in_sync":true},{"id":"b2","in_sync":true}],"condition":{"state":"online","level":"ok"}}]}
+                  value: {"assignments":[{"topic":"orders","topic_id":"f381dbf20582715f","partition":0,"state":"placed","owner_id":"b1","version":16,"log_epoch":1,"leader_epoch":1,"replicas":[{"id":"b1","in_sync":true},{"id":"b2","in_sync":true}],"condition":{"state":"online","level":"ok"}}]}
               schema: { $ref: "#/components/schemas/topic_assignments" }
           description: OK
           headers:
@@ -2769,7 +2769,7 @@ paths:
               examples:
                 list:
                   summary: "GET /v1/topics/orders/children"
-                  value: {"parent":"orders","parent_id":"39f038f0dcc148f3","children":[{"name":"audit","id":"f64836a3cd6df477","attach_epoch":"590e06e59eebea9c","delay_ms":60000,"lag_messages":0,"lag_complete":false}]}
+                  value: {"parent":"orders","parent_id":"f381dbf20582715f","children":[{"name":"audit","id":"96234faae4f4ca62","attach_epoch":"71bbaaef186c74ca","delay_ms":60000,"lag_messages":0,"lag_complete":false}]}
               schema: { $ref: "#/components/schemas/child_list" }
           description: OK
           headers:
@@ -2807,7 +2807,7 @@ paths:
               examples:
                 attach:
                   summary: "POST /v1/topics/orders/children"
-                  value: {"name":"orders","id":"39f038f0dcc148f3","partitions":1,"retention_ms":86400000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1798890615,"owner":"admin","role":"parent","children":["audit"],"replicas":2,"unclean":false,"labels":{"team":"shop"}}
+                  value: {"name":"orders","id":"f381dbf20582715f","partitions":1,"retention_ms":86400000,"visibility_timeout_ms":30000,"max_in_flight_per_partition":1024,"max_acked_ahead_per_partition":1024,"created_at":1799042657,"owner":"admin","role":"parent","children":["audit"],"replicas":2,"unclean":false,"labels":{"team":"shop"}}
               schema: { $ref: "#/components/schemas/attach_result" }
           description: OK
           headers:
@@ -2976,7 +2976,7 @@ paths:
               examples:
                 get:
                   summary: "GET /v1/topics/orders/partitions/0"
-                  value: {"topic":"orders","topic_id":"39f038f0dcc148f3","partition":0,"state":"placed","owner_id":"b1","version":15,"log_epoch":1,"leader_epoch":1,"replicas":[{"id":"b1","in_sync":true},{"id":"b2","in_sync":true}],"condition":{"state":"online","level":"ok"}}
+                  value: {"topic":"orders","topic_id":"f381dbf20582715f","partition":0,"state":"placed","owner_id":"b1","version":16,"log_epoch":1,"leader_epoch":1,"replicas":[{"id":"b1","in_sync":true},{"id":"b2","in_sync":true}],"condition":{"state":"online","level":"ok"}}
               schema: { $ref: "#/components/schemas/assignment" }
           description: OK
           headers:
@@ -3079,7 +3079,7 @@ paths:
             examples:
               transfer:
                 summary: "POST /v1/topics/orders/partitions/0/leader"
-                value: {"leader":"b2","topic_id":"39f038f0dcc148f3","expected_epoch":1}
+                value: {"leader":"b2","topic_id":"f381dbf20582715f","expected_epoch":1}
             schema: { $ref: "#/components/schemas/leader_set" }
         required: true
       responses:
@@ -3089,7 +3089,7 @@ paths:
               examples:
                 transfer:
                   summary: "POST /v1/topics/orders/partitions/0/leader"
-                  value: {"topic":"orders","topic_id":"39f038f0dcc148f3","partition":0,"state":"placed","owner_id":"b2","version":21,"log_epoch":2,"leader_epoch":2,"replicas":[{"id":"b2","in_sync":true},{"id":"b1","in_sync":false,"eligible":true}]}
+                  value: {"topic":"orders","topic_id":"f381dbf20582715f","partition":0,"state":"placed","owner_id":"b2","version":22,"log_epoch":2,"leader_epoch":2,"replicas":[{"id":"b2","in_sync":true},{"id":"b1","in_sync":false,"eligible":true}]}
               schema: { anyOf: [{ $ref: "#/components/schemas/assignment" }, { $ref: "#/components/schemas/dry_run" }] }
           description: "OK, or the result of a dry run"
           headers:
@@ -3143,7 +3143,7 @@ paths:
               examples:
                 move:
                   summary: "POST /v1/topics/orders/partitions/0/move"
-                  value: {"topic":"orders","topic_id":"39f038f0dcc148f3","partition":0,"state":"placed","owner_id":"b2","version":22,"log_epoch":2,"leader_epoch":2,"replicas":[{"id":"b2","in_sync":true},{"id":"b1","in_sync":false,"eligible":true},{"id":"b3","in_sync":false,"coming":true,"replaces":"b1"}]}
+                  value: {"topic":"orders","topic_id":"f381dbf20582715f","partition":0,"state":"placed","owner_id":"b2","version":23,"log_epoch":2,"leader_epoch":2,"replicas":[{"id":"b2","in_sync":true},{"id":"b1","in_sync":false,"eligible":true},{"id":"b3","in_sync":false,"coming":true,"replaces":"b1"}]}
               schema: { $ref: "#/components/schemas/assignment" }
           description: Accepted
           headers:
@@ -3301,7 +3301,7 @@ paths:
               examples:
                 routes:
                   summary: "GET /v1/topics/orders/routes"
-                  value: {"topic":"orders","topic_id":"39f038f0dcc148f3","routes":[{"partition":0,"leader":"b1","addr":"127.0.0.1:9001","alive":true,"epoch":1,"version":15}]}
+                  value: {"topic":"orders","topic_id":"f381dbf20582715f","routes":[{"partition":0,"leader":"b1","addr":"127.0.0.1:9001","alive":true,"epoch":1,"version":16}]}
               schema: { $ref: "#/components/schemas/topic_routes" }
           description: OK
           headers:
@@ -3538,7 +3538,7 @@ paths:
               examples:
                 list:
                   summary: "GET /v1/users"
-                  value: [{"username":"admin","root":true,"created_at_ms":1798890615890,"updated_at_ms":1798890615890},{"username":"ann","grants":[{"action":"observe"}],"created_at_ms":1798890615984,"updated_at_ms":1798890615988}]
+                  value: [{"username":"admin","root":true,"created_at_ms":1799042657076,"updated_at_ms":1799042657076},{"username":"ann","grants":[{"action":"observe"}],"created_at_ms":1799042657210,"updated_at_ms":1799042657214}]
               schema: { $ref: "#/components/schemas/user_list" }
           description: OK
           headers:
@@ -3574,7 +3574,7 @@ paths:
               examples:
                 create:
                   summary: "POST /v1/users"
-                  value: {"username":"ann","grants":[{"action":"produce","patterns":["orders"]}],"created_at_ms":1798890615984,"updated_at_ms":1798890615984}
+                  value: {"username":"ann","grants":[{"action":"produce","patterns":["orders"]}],"created_at_ms":1799042657210,"updated_at_ms":1799042657210}
               schema: { $ref: "#/components/schemas/user" }
           description: Created
           headers:
@@ -3647,7 +3647,7 @@ paths:
               examples:
                 get:
                   summary: "GET /v1/users/ann"
-                  value: {"username":"ann","grants":[{"action":"observe"}],"created_at_ms":1798890615984,"updated_at_ms":1798890615988}
+                  value: {"username":"ann","grants":[{"action":"observe"}],"created_at_ms":1799042657210,"updated_at_ms":1799042657214}
               schema: { $ref: "#/components/schemas/user" }
           description: OK
           headers:
@@ -3689,7 +3689,7 @@ paths:
               examples:
                 replace:
                   summary: "PUT /v1/users/ann/grants"
-                  value: {"username":"ann","grants":[{"action":"observe"}],"created_at_ms":1798890615984,"updated_at_ms":1798890615988}
+                  value: {"username":"ann","grants":[{"action":"observe"}],"created_at_ms":1799042657210,"updated_at_ms":1799042657214}
               schema: { anyOf: [{ $ref: "#/components/schemas/user" }, { $ref: "#/components/schemas/dry_run" }] }
           description: "OK, or the result of a dry run"
           headers:
@@ -3870,7 +3870,7 @@ paths:
               examples:
                 why:
                   summary: "GET /v1/why/topics/orders"
-                  value: {"index":16,"partitions":[{"partition":0,"state":"placed","condition":{"state":"online","level":"ok"},"since":1798890615,"code":"placed","reason":"2 of 2 replicas, round robin over 3 members","decision_id":"2-1","decision_kind":"placement","next":"nothing, unless the rebalance finds a better place","last_change":{"change":"placed","at":1798890615,"index":15,"message":"placed by the placement policy (built-in)","policy":"placement","policy_version":0,"layout_version":0}}]}
+                  value: {"index":17,"partitions":[{"partition":0,"state":"placed","condition":{"state":"online","level":"ok"},"since":1799042657,"code":"placed","reason":"2 of 2 replicas, round robin over 3 members","decision_id":"2-1","decision_kind":"placement","next":"nothing, unless the rebalance finds a better place","last_change":{"change":"placed","at":1799042657,"index":16,"message":"placed by the placement policy (built-in)","policy":"placement","policy_version":0,"layout_version":0}}]}
               schema: { $ref: "#/components/schemas/topic_explanation" }
           description: OK
           headers:
@@ -3905,7 +3905,7 @@ paths:
               examples:
                 why:
                   summary: "GET /v1/why/topics/orders/partitions/0"
-                  value: {"index":16,"partitions":[{"partition":0,"state":"placed","condition":{"state":"online","level":"ok"},"since":1798890615,"code":"placed","reason":"2 of 2 replicas, round robin over 3 members","decision_id":"2-1","decision_kind":"placement","next":"nothing, unless the rebalance finds a better place","last_change":{"change":"placed","at":1798890615,"index":15,"message":"placed by the placement policy (built-in)","policy":"placement","policy_version":0,"layout_version":0}}]}
+                  value: {"index":17,"partitions":[{"partition":0,"state":"placed","condition":{"state":"online","level":"ok"},"since":1799042657,"code":"placed","reason":"2 of 2 replicas, round robin over 3 members","decision_id":"2-1","decision_kind":"placement","next":"nothing, unless the rebalance finds a better place","last_change":{"change":"placed","at":1799042657,"index":16,"message":"placed by the placement policy (built-in)","policy":"placement","policy_version":0,"layout_version":0}}]}
               schema: { $ref: "#/components/schemas/partition_explanation" }
           description: OK
           headers:
@@ -4122,7 +4122,7 @@ components:
           examples:
             topic_exists:
               summary: "POST /v1/topics"
-              value: {"error":"topic already exists","code":"topic_exists","index":15}
+              value: {"error":"topic already exists","code":"topic_exists","index":16}
           schema: { $ref: "#/components/schemas/error" }
       description: "The request was rejected or failed"
       headers:

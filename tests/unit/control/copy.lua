@@ -90,7 +90,8 @@ local READS = {
 local NOT_READS = "log blocked unchecked expose layout call_layout try_layout hook_failed allowed random worklist " ..
 	"try_rule rule_failed check_params try_read_only reachable " ..
 	"engine_try_layout engine_try_rule engine_refusal engine_balances_bytes engine_layout_sources " ..
-	"engine_set_copy_rate examined audit_part audited violation engine_unprotected engine_last_unprotected outcome apply after with report"
+	"engine_set_copy_rate engine_unprotected engine_last_unprotected " ..
+	"examined audit_part audited violation outcome apply after with report"
 
 local function walk(c)
 	local all = { index = c.index, now = c.now, leader = c.leader, term = c.term, leader_for_s = c.leader_for_s }

@@ -217,9 +217,9 @@ static int apply(struct fsm *f, const struct entry *entries, size_t count, struc
 }
 
 static const struct sim_known_fault faults[] = {
-	{ "target-starts-early", 1 },    { "release-ignores-token", 84 }, { "delete-forgets-leases", 3 },
-	{ "restore-forgets-leases", 4 }, { "shard-tokens-restart", 1 },   { "worker-lease-ignored", 5 },
-	{ "handover-skips-target", 1 },  { "target-misses-wakeup", 5 },
+	{ "target-starts-early", 1 },     { "release-ignores-token", 31 }, { "delete-forgets-leases", 3 },
+	{ "restore-forgets-leases", 16 }, { "shard-tokens-restart", 2 },   { "worker-lease-ignored", 5 },
+	{ "handover-skips-target", 1 },   { "target-misses-wakeup", 6 },
 };
 
 const struct sim_scenario workers_scenario = {

@@ -22,8 +22,11 @@ end
 
 local function new_body(node)
   local o, features = node.options, { "lease", "min_in_sync", "fencing", "log_ends", "protocol_3" }
-  for _, name in ipairs{ "byte_offsets", "load", "early_handover", "protocol_4", "quorum_acks", "copy_rate" } do
+  for _, name in ipairs{ "byte_offsets", "load", "early_handover", "protocol_4", "quorum_acks" } do
     features[#features + 1] = node.driver[name] and name or nil
+  end
+  if node.driver.copy_rate == true then -- An older driver may keep a rate of its own under that name.
+    table.insert(features, "copy_rate")
   end
   -- An older driver may need a follower for its acknowledgements without saying so, and must not be left alone.
   if node.driver.protocol_4 or node.driver.quorum_acks then

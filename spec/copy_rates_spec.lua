@@ -50,6 +50,17 @@ describe("the setting max_copy_rate", function()
     assert.near(120, drain_s(draining{ settings = limited, members = members }), 30)
   end)
 
+  it("times the rest of the copies that are in flight when a preview begins", function()
+    local replicas = { { id = "b1", leo = 100 }, { id = "b2", coming = true, in_sync = false, leo = 40 } }
+    for _, a in ipairs{ { replicas = replicas },
+      { target_id = "b2", progress = { copied_bytes = 4 * GB, total_bytes = 10 * GB } } } do
+      a.topic, a.partition, a.owner_id, a.stats = "t", 0, "b1", { bytes = 10 * GB }
+      local c = veena.cluster{ settings = limited, members = { "b1", "b2" }, assignments = { a },
+        topics = { { name = "t", partitions = 1, replicas = a.replicas and 2 or 1 } } }
+      assert.near(600, veena.simulate({}, c, { brokers = {} }).busy_s, 30)
+    end
+  end)
+
   it("slows a repair unless the partition rejects writes", function()
     local function repair_s(min_in_sync)
       return drain_s(veena.cluster{ settings = limited, members = { "b1", "b2" },

@@ -117,6 +117,7 @@ local function add_partitions(self, topic)
     if a.stats and not p.stats then
       p.stats = read_truth(a)
       self.disks:resize(p, a.stats.bytes or 0)
+      self.disks:resume_copy(p, a)
     end
   end
 end

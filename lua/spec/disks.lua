@@ -184,6 +184,24 @@ function Disks:resize(p, bytes)
   p.size = size
 end
 
+---Lets a copy that was described in flight go on from its progress.
+---@param p veena.Stored
+---@param a table its assignment
+function Disks:resume_copy(p, a)
+  local copy = p.copy
+  if not copy or copy.done > 0 then
+    return
+  end
+  local bytes = p.size * self.growth
+  copy.done = math.min(bytes, a.progress and a.progress.copied_bytes or 0)
+  for _, replica in ipairs(a.replicas or {}) do
+    if replica.id == copy.to.id and replica.copied then
+      copy.done = bytes * replica.copied
+    end
+  end
+  copy.to.incoming = copy.to.incoming + copy.done
+end
+
 local function is_flowing(p)
   return p.copy and p.owner and not (p.owner.down or p.copy.to.down or p.copy.to.stalled) and p.copy.stall_s <= 0
 end

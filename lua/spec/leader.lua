@@ -51,6 +51,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field deadline_ms? number no further pass starts after this value of veena.now_ms()
 ---@field policies table<string, userdata> by kind
 ---@field ignores_rules? boolean the engine asks no rule of the rebalance
+---@field unfinished? table<string, boolean> by TOPIC/PARTITION, the copies that ideal brokers leave to realistic ones
 ---@field sees_dead? boolean the liveness policy has a rule for dead members
 ---@field owed_moves integer how many of the moves that the last pass wanted have yet to start
 ---@field active_s number when a timeline with realistic brokers last had a change or an event
@@ -365,7 +366,7 @@ local function tick(run, seconds, completes)
     run.report.seconds = run.report.seconds + seconds
   else
     controller.tick(run.cluster, { seconds = seconds, silent = run.silent, slow = run.slow, stalled = run.stalled,
-      complete = completes })
+      complete = completes, unfinished = run.unfinished })
   end
 end
 

@@ -100,6 +100,18 @@ local function new_brokers(c, scenario, down)
   return brokers
 end
 
+---@param c table cluster
+---@return table<string, boolean> by TOPIC/PARTITION
+local function list_copies(c)
+  local names = {}
+  for _, list in ipairs{ c:moves(), c:copying() } do
+    for _, a in ipairs(list) do
+      names[a.topic .. "/" .. a.partition] = true
+    end
+  end
+  return names
+end
+
 ---Lets time pass without the rebalance.
 ---@param run veena.Run
 ---@param seconds number
@@ -249,6 +261,9 @@ return function(policies, c, scenario)
   if not report.quorum then -- Their requests to stop would not be committed.
     table.move(selected.stop, 1, #selected.stop, #run.silent + 1, run.silent)
     table.move(selected.restart, 1, #selected.restart, #run.silent + 1, run.silent)
+  end
+  if scenario.brokers then
+    run.unfinished = list_copies(run.cluster)
   end
   detect_failures(run, report.quorum)
   report.added = add_members(run, scenario, site_tag)

@@ -6914,7 +6914,7 @@ components:
           format: int64
         max_copy_rate:
           type: integer
-          description: "The most bytes per second that one broker receives for moves, on top of the partitions' own writes; 0 means no limit"
+          description: "The most bytes per second that one broker receives for moves, on top of the partitions' own writes; at least 1000, or 0 for no limit"
           format: int64
         max_disk:
           type: number
@@ -6988,7 +6988,7 @@ components:
           nullable: true
         max_copy_rate:
           type: integer
-          description: "The most bytes per second that one broker receives for moves, on top of the partitions' own writes; 0 means no limit"
+          description: "The most bytes per second that one broker receives for moves, on top of the partitions' own writes; at least 1000, or 0 for no limit"
           format: int64
           maximum: 1000000000000
           minimum: 0

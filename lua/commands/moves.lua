@@ -95,6 +95,19 @@ local function show_queue(queue)
   output.facts(facts)
 end
 
+---A forgotten limit would otherwise look like a slow broker.
+---@param moves { to: string, max_copy_rate: integer? }[]
+local function show_limits(moves)
+  local is_shown = {}
+  for _, m in ipairs(moves) do
+    if m.max_copy_rate and not is_shown[m.to] then
+      is_shown[m.to] = true
+      print(("copies to %s are limited to %s/s, by max_copy_rate or a rule"):format(m.to,
+        format_bytes(m.max_copy_rate)))
+    end
+  end
+end
+
 local function show_moves(body)
   local titles = { "PARTITION", "FROM", "", "TO", "", "PROGRESS", "BLOCKED", "KIND", "SIZE", "IDLE" }
   local spare = { 9, 10 }
@@ -117,6 +130,9 @@ local function show_moves(body)
     if m.way_out then
       print(("%s/%d: %s"):format(m.topic, m.partition, m.way_out))
     end
+  end
+  if output.is_for_terminal() then
+    show_limits(body.moves)
   end
   if body.more then
     print(("showing the first %d moves"):format(#body.moves))

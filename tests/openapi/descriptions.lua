@@ -6,7 +6,7 @@ local SETTINGS = {
 	max_transfers = "The most leadership transfers in one plan, and moves of shards in flight",
 	move_stall_s = "The time without progress after which a move is aborted",
 	max_copy_rate = "The most bytes per second that one broker receives for moves, on top of the partitions' own writes; "
-		.. "0 means no limit",
+		.. "at least 1000, or 0 for no limit",
 	member_heartbeat_ms = "The longest interval between a member's heartbeats",
 	dead_after_s = "The time without a heartbeat before a member is marked dead",
 	failover_after_s = "The time without a heartbeat before a partition's leader is replaced, or a follower leaves the "

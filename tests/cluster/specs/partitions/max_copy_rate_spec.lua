@@ -81,6 +81,7 @@ describe("plan.recent", function()
 			return #found == 2 and found
 		end)
 		assert.equal(5000, moves[1].max_copy_rate)
+		fleet.sh:ok("veena --style terminal moves", "copies to b2 are limited to 4.9 KiB/s")
 		for _, move in ipairs(moves) do fleet.sh:ok("veena moves abort t/" .. move.partition) end
 		fleet.sh:ok("veena policy try rebalance", "2 have started")
 		fleet.sh:ok("veena simulate", "2 have started")

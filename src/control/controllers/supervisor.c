@@ -127,7 +127,12 @@ static void update_trend(const struct turn *t, const struct fsm_move *m, const s
 		reading.remaining = s->remaining_bytes;
 		reading.size_age_ms = s->size_age_ms;
 	} else {
-		reading.is_known = s->is_reported;
+		if (s->is_reported && w->first_total == 0)
+			w->first_total = s->total_records;
+		/* A limit counts bytes. If the old records are larger than the new ones, the remaining records grow
+		 * although the copy gains. So a limited copy has no trend until it has reached the new ones. */
+		const bool copies_old_records = s->copied_records < w->first_total;
+		reading.is_known = s->is_reported && !(copies_old_records && pass_get_copy_rate(t->p, m->target) > 0);
 		reading.remaining = s->total_records - s->copied_records;
 	}
 	if (w->trend.began_ms)
@@ -158,8 +163,10 @@ static void update_watch(const struct turn *t, const struct fsm_move *m, struct 
 		w->position = position;
 		w->is_stalled = false;
 	}
-	if (is_new)
+	if (is_new) {
 		w->trend = (struct fsm_move_trend){ 0 };
+		w->first_total = 0;
+	}
 	update_trend(t, m, &s, w);
 	w->move = fsm_move_identity(m);
 	w->turn = turn;

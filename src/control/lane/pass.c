@@ -63,3 +63,12 @@ bool pass_held_back(struct passes *p, unsigned type, bool falls_back)
 		host->note_held_back(&p->lane, type, by, falls_back);
 	return by != NULL;
 }
+
+int64_t pass_get_copy_rate(struct passes *p, struct str member)
+{
+	const struct cluster_view *v = &p->lane.lv.view;
+	const struct fsm_member *m = fsm_members_find(v->members, member);
+	if (!m || !(m->features & BROKER_COPY_RATE))
+		return 0;
+	return copy_rates_get(&p->lane.shared->copy_rates, member, v->settings[FSM_SETTING_MAX_COPY_RATE]);
+}

@@ -74,13 +74,14 @@ struct fsm_move_status fsm_get_move_status(struct store_txn *txn, struct fsm_rep
 
 /* What the supervisor knows about a partition's first move: the value of FSM_REPORT_MOVE_WATCH. */
 struct fsm_move_watch {
-	uint64_t move;       /* fsm_move_identity */
-	uint64_t turn;       /* in which the supervisor last saw it */
-	uint64_t position;   /* changes whenever the move makes progress */
-	uint64_t since_ms;   /* monotonic time of that change */
-	uint64_t idle_ms;    /* for how long neither this move nor another to its target has made progress */
-	uint64_t is_stalled; /* The liveness policy has given it up. */
-	uint64_t attempts;   /* earlier moves of the partition that stalled */
+	uint64_t move;        /* fsm_move_identity */
+	uint64_t turn;        /* in which the supervisor last saw it */
+	uint64_t position;    /* changes whenever the move makes progress */
+	uint64_t since_ms;    /* monotonic time of that change */
+	uint64_t idle_ms;     /* for how long neither this move nor another to its target has made progress */
+	uint64_t is_stalled;  /* The liveness policy has given it up. */
+	uint64_t attempts;    /* earlier moves of the partition that stalled */
+	uint64_t first_total; /* the leader's log end at the first report about a new replica */
 	struct fsm_move_trend trend;
 };
 uint64_t fsm_move_identity(const struct fsm_move *m);

@@ -112,3 +112,52 @@ describe("a copy that is slower than the writes", function()
 			assert.matches("\nveena_moves_stalled_total 0\n", seen.metrics)
 		end)
 end)
+
+describe("a limited copy", function()
+	local FEATURES = { features = { "copy_rate" } }
+	local description = { timeouts = false, settings = { move_stall_s = 5, max_copy_rate = 1000 }, brokers = 2,
+		paused = { "rebalance" }, topics = { { name = "t", partitions = 2, replicas = 2 } } }
+
+	-- Drains a broker to b9. Returns a function with which a partition's leader reports that copy and a size.
+	local function drain(fleet)
+		fleet:wait("placed")
+		fleet:add_broker("b9", FEATURES)
+		fleet.sh:ok("veena --yes decommission b2 && veena control resume rebalance")
+		fleet:wait("both moves", function()
+			return fleet.node:get("/v1/cluster/moves", 200).json.moves[2]
+		end)
+		return function(partition, copied, written)
+			local a = fleet.node:get("/v1/topics/t/partitions/" .. partition, 200).json
+			local leader = fleet.brokers[a.owner_id]
+			leader:post("stats", { partitions = { { topic = "t", topic_id = a.topic_id, partition = partition,
+				stats = { bytes = 1000 * written } } } })
+			fleet.node:post("/v1/replicas/fetch", { reports = { { topic = "t", topic_id = a.topic_id,
+				partition = partition, replica = "b9", leader_epoch = a.leader_epoch, leo = copied, leader_leo = written,
+				high_watermark = written } } }, 200, leader.headers)
+		end
+	end
+
+	Fleet.case("is not losing while it copies old records, which may be larger", description, function(fleet)
+		local report = drain(fleet)
+		local copied = 1
+		local function advance()
+			copied = copied + 10
+			report(0, copied, 1000000 + 2 * copied)
+			report(1, 1000000 + copied, 1000100 + 2 * copied)
+			return find_reason(fleet.node, "move_losing")
+		end
+		assert.matches("^1 copy is slower than the writes.* t/1 to b9", fleet:wait("the alarm", advance).message)
+	end)
+
+	Fleet.case("has at least the time left that its limit needs", description, function(fleet)
+		local report = drain(fleet)
+		local copied = 0
+		-- The reported pace is far above the limit, so it alone never gives this estimate.
+		fleet:wait("an estimate for both copies at the limit", function()
+			copied = copied + 100
+			for partition = 0, 1 do report(partition, copied, 10000000) end
+			local time_left_s = fleet.node:get("/v1/cluster/moves?detail&consistency=leader", 200).json.queue.time_left_s
+			return time_left_s and math.abs(time_left_s / (2 * (10000000 - copied)) - 1) < 0.05, time_left_s
+		end)
+	end)
+end)

@@ -61,6 +61,18 @@ describe("the setting max_copy_rate", function()
     end
   end)
 
+  it("keeps a copy's progress when the preview replaces its leader", function()
+    local function describe_member(id, bytes) return { id = id, stats = { bytes = bytes, capacity = 20 * GB } } end
+    local c = veena.cluster{ settings = limited, topics = { { name = "t", partitions = 1, replicas = 2 } },
+      members = { describe_member("b1", 10 * GB), describe_member("b2", 6 * GB), describe_member("b3", 10 * GB) },
+      assignments = { { topic = "t", partition = 0, owner_id = "b1", stats = { bytes = 10 * GB }, replicas = {
+        { id = "b1", leo = 100 }, { id = "b3", leo = 100 },
+        { id = "b2", coming = true, in_sync = false, leo = 60, replaces = "b3" } } } } }
+    local report, after = veena.simulate({}, c, { brokers = {}, fail = { "b1" } })
+    assert.near(400, report.busy_s, 30)
+    assert.near(10 * GB, after:member("b2").stats.bytes, GB / 10)
+  end)
+
   it("slows a repair unless the partition rejects writes", function()
     local function repair_s(min_in_sync)
       return drain_s(veena.cluster{ settings = limited, members = { "b1", "b2" },

@@ -111,13 +111,14 @@ local function find_load(self, p)
   return load
 end
 
-local function add_partitions(self, topic)
+---@param in_flight? table<string, table>
+local function add_partitions(self, topic, in_flight)
   for _, a in ipairs(self.cluster:assignments(topic)) do
     local p = self.disks:follow(a)
     if a.stats and not p.stats then
       p.stats = read_truth(a)
       self.disks:resize(p, a.stats.bytes or 0)
-      self.disks:resume_copy(p, a)
+      self.disks:resume_copy(p, in_flight and in_flight[p.name] or a, self.cluster)
     end
   end
 end
@@ -458,8 +459,9 @@ end
 
 ---@param c table cluster; it stays unchanged
 ---@param options? veena.BrokerOptions
+---@param in_flight? table<string, table> only for the kit: assignments from before an election forgot their progress
 ---@return veena.Brokers
-return function(c, options)
+return function(c, options, in_flight)
   local checked = read_options(options or {})
   local random = dice.new(math.floor(checked.seed))
   local cluster
@@ -476,7 +478,7 @@ return function(c, options)
     self.disks:add_member(m.id)
   end
   for topic in c:topics() do
-    add_partitions(self, topic.name)
+    add_partitions(self, topic.name, in_flight)
   end
   for _, m in ipairs(members) do
     read_member(self, m)

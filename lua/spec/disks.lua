@@ -184,20 +184,42 @@ function Disks:resize(p, bytes)
   p.size = size
 end
 
----Lets a copy that was described in flight go on from its progress.
+---@param a table an assignment
+---@param target string
+---@return number? fraction
+local function find_progress(a, target)
+  for _, replica in ipairs(a.replicas or {}) do
+    if replica.id == target then
+      return replica.copied
+    end
+  end
+  local progress = a.target_id == target and a.progress
+  if not progress then
+    return nil
+  elseif progress.copied_bytes < progress.total_bytes then
+    return progress.copied_bytes / progress.total_bytes
+  elseif progress.phase == "frozen" then
+    return 1
+  end
+  return progress.copied_bytes / math.max(progress.copied_bytes, a.stats and a.stats.bytes or 0, 1)
+end
+
+---Lets a copy that was described in flight go on from its progress. If that is unknown, the target's growth tells it.
 ---@param p veena.Stored
 ---@param a table its assignment
-function Disks:resume_copy(p, a)
+---@param c table cluster
+function Disks:resume_copy(p, a, c)
   local copy = p.copy
   if not copy or copy.done > 0 then
     return
   end
   local bytes = p.size * self.growth
-  copy.done = math.min(bytes, a.progress and a.progress.copied_bytes or 0)
-  for _, replica in ipairs(a.replicas or {}) do
-    if replica.id == copy.to.id and replica.copied then
-      copy.done = bytes * replica.copied
-    end
+  local fraction = find_progress(a, copy.to.id)
+  if fraction then
+    copy.done = bytes * fraction
+  else
+    local ledger = c:member(copy.to.id).ledger
+    copy.done = math.max(0, math.min(bytes, (ledger and ledger.grown or 0) - copy.to.incoming))
   end
   copy.to.incoming = copy.to.incoming + copy.done
 end

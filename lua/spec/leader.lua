@@ -51,7 +51,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field deadline_ms? number no further pass starts after this value of veena.now_ms()
 ---@field policies table<string, userdata> by kind
 ---@field ignores_rules? boolean the engine asks no rule of the rebalance
----@field unfinished? table<string, boolean> by TOPIC/PARTITION, the copies that ideal brokers leave to realistic ones
+---@field unfinished? table<string, table> by TOPIC/PARTITION, the copies that ideal brokers leave to realistic ones
 ---@field sees_dead? boolean the liveness policy has a rule for dead members
 ---@field owed_moves integer how many of the moves that the last pass wanted have yet to start
 ---@field active_s number when a timeline with realistic brokers last had a change or an event

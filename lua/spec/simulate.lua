@@ -86,12 +86,13 @@ local function has_quorum(c, ...)
   return voters == 0 or 2 * up > voters
 end
 
+---@param run veena.Run
 ---@param scenario veena.Scenario
----@param down string[]
 ---@return veena.Brokers
-local function new_brokers(c, scenario, down)
-  local brokers = veena.brokers(c, scenario.brokers)
-  for _, id in ipairs(down) do
+local function new_brokers(run, scenario)
+  local c = run.cluster
+  local brokers = veena.brokers(c, scenario.brokers, run.unfinished)
+  for _, id in ipairs(run.silent) do
     brokers:set(id, { down = true })
   end
   for _, id in ipairs(selectors.select(c, scenario.mute)) do
@@ -101,15 +102,15 @@ local function new_brokers(c, scenario, down)
 end
 
 ---@param c table cluster
----@return table<string, boolean> by TOPIC/PARTITION
+---@return table<string, table> assignments by TOPIC/PARTITION
 local function list_copies(c)
-  local names = {}
+  local copies = {}
   for _, list in ipairs{ c:moves(), c:copying() } do
     for _, a in ipairs(list) do
-      names[a.topic .. "/" .. a.partition] = true
+      copies[a.topic .. "/" .. a.partition] = a
     end
   end
-  return names
+  return copies
 end
 
 ---Lets time pass without the rebalance.
@@ -268,7 +269,7 @@ return function(policies, c, scenario)
   detect_failures(run, report.quorum)
   report.added = add_members(run, scenario, site_tag)
   if scenario.brokers then
-    run:use(new_brokers(run.cluster, scenario, run.silent))
+    run:use(new_brokers(run, scenario))
   end
   if report.quorum then
     if selected.stop[1] then

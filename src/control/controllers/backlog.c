@@ -3,7 +3,6 @@
 #include <math.h>
 
 #include "base/clock.h"
-#include "fsm/protocol/partition.h"
 
 /* The rebalance runs at least every 20 s. After a longer gap, something has stopped it, such as a recovery hold. */
 #define QUEUE_VALID_MS 60000
@@ -44,16 +43,6 @@ void backlog_note_plan(struct passes *p, struct backlog_turn *turn, const struct
 	}
 }
 
-static bool rejects_writes(const struct cluster_view *v, const struct fsm_move *m, struct arena *arena)
-{
-	struct fsm_replicas set;
-	struct topic_extra topic;
-	if (m->kind == FSM_MOVE_OWNER || fsm_get_replicas(v->txn, m->topic, m->partition, &set) != 0 ||
-	    fsm_get_topic_extra(v->txn, m->topic, arena, &topic) != 0)
-		return false;
-	return fsm_replicas_below_minimum(&set, topic_min_in_sync(&topic), BROKER_MIN_IN_SYNC);
-}
-
 /* The pace is that of the whole cluster, and hides a target with much to copy at a low limit. Returns the seconds that
  * the slowest target needs for its copies in flight. */
 static int64_t find_least_time_left(struct passes *p, const struct fsm_moves *moves)
@@ -63,8 +52,8 @@ static int64_t find_least_time_left(struct passes *p, const struct fsm_moves *mo
 	double *seconds = arena_zalloc(&lv->arena, (v->members->count + 1) * sizeof(*seconds));
 	double longest = 0;
 	for (const struct fsm_move *m = moves->items; m < moves->items + moves->count; m++) {
-		const int64_t rate = pass_get_copy_rate(p, m->target);
-		if (rate == 0 || !counts_for_pace(m->cause) || m->caught_up || rejects_writes(v, m, &lv->arena))
+		const int64_t rate = pass_get_copy_rate(p, m);
+		if (rate == 0 || !counts_for_pace(m->cause) || m->caught_up)
 			continue;
 		const struct fsm_move_status status = fsm_get_move_status(v->txn, v->reports, v->log_ends, v->term, m);
 		double *of_target = &seconds[fsm_members_find(v->members, m->target) - v->members->rows];

@@ -132,7 +132,7 @@ static void update_trend(const struct turn *t, const struct fsm_move *m, const s
 		/* A limit counts bytes. If the old records are larger than the new ones, the remaining records grow
 		 * although the copy gains. So a limited copy has no trend until it has reached the new ones. */
 		const bool copies_old_records = s->copied_records < w->first_total;
-		reading.is_known = s->is_reported && !(copies_old_records && pass_get_copy_rate(t->p, m->target) > 0);
+		reading.is_known = s->is_reported && !(copies_old_records && pass_get_copy_rate(t->p, m) > 0);
 		reading.remaining = s->total_records - s->copied_records;
 	}
 	if (w->trend.began_ms)

@@ -1,6 +1,8 @@
 #include "control/lane/pass.h"
 
 #include "base/log.h"
+#include "fsm/partitions/move_list.h"
+#include "fsm/protocol/partition.h"
 
 #define ELECTION_COST 4 /* in the unit of node_proposal.partitions */
 
@@ -64,11 +66,22 @@ bool pass_held_back(struct passes *p, unsigned type, bool falls_back)
 	return by != NULL;
 }
 
-int64_t pass_get_copy_rate(struct passes *p, struct str member)
+static bool rejects_writes(const struct cluster_view *v, const struct fsm_move *m, struct arena *arena)
+{
+	struct fsm_replicas set;
+	struct topic_extra topic;
+	if (m->kind == FSM_MOVE_OWNER || fsm_get_replicas(v->txn, m->topic, m->partition, &set) != 0 ||
+	    fsm_get_topic_extra(v->txn, m->topic, arena, &topic) != 0)
+		return false;
+	return fsm_replicas_below_minimum(&set, topic_min_in_sync(&topic), BROKER_MIN_IN_SYNC);
+}
+
+int64_t pass_get_copy_rate(struct passes *p, const struct fsm_move *move)
 {
 	const struct cluster_view *v = &p->lane.lv.view;
-	const struct fsm_member *m = fsm_members_find(v->members, member);
+	const struct fsm_member *m = fsm_members_find(v->members, move->target);
 	if (!m || !(m->features & BROKER_COPY_RATE))
 		return 0;
-	return copy_rates_get(&p->lane.shared->copy_rates, member, v->settings[FSM_SETTING_MAX_COPY_RATE]);
+	const int64_t rate = copy_rates_get(&p->lane.shared->copy_rates, m->id, v->settings[FSM_SETTING_MAX_COPY_RATE]);
+	return rate > 0 && rejects_writes(v, move, &p->lane.lv.arena) ? 0 : rate;
 }

@@ -6604,10 +6604,28 @@ components:
         below_min_in_sync_ms: { type: integer, format: int64, minimum: 0 }
         copies: { type: integer, format: int64, minimum: 0 }
         dead_marks: { type: array, items: { $ref: "#/components/schemas/dead_mark" } }
+        down_at_end: { type: integer, format: int64, minimum: 0 }
+        down_ms: { type: integer, format: int64, minimum: 0 }
         leader_changes: { type: integer, format: int64, minimum: 0 }
         offline_ms: { type: integer, format: int64, minimum: 0 }
         shard_moves: { type: integer, format: int64, minimum: 0 }
-      required: [dead_marks, copies, leader_changes, shard_moves, offline_ms, below_min_in_sync_ms]
+        under_replicated_at_end: { type: integer, format: int64, minimum: 0 }
+        under_replicated_ms: { type: integer, format: int64, minimum: 0 }
+        unprotected_at_end: { type: integer, format: int64, minimum: 0 }
+        unprotected_ms: { type: integer, format: int64, minimum: 0 }
+      required:
+        - dead_marks
+        - copies
+        - leader_changes
+        - shard_moves
+        - offline_ms
+        - below_min_in_sync_ms
+        - down_ms
+        - down_at_end
+        - under_replicated_ms
+        - under_replicated_at_end
+        - unprotected_ms
+        - unprotected_at_end
     replica:
       type: object
       properties:

@@ -166,3 +166,108 @@ describe("veena.replay", function()
     assert.equal(0, outcome.copies)
   end)
 end)
+
+-- Six brokers in three racks, and twelve partitions of 1 GB that are at rest under the built-in layout.
+local function describe_racks()
+  local members = {}
+  for i = 1, 6 do
+    members[i] = { id = "b" .. i, features = FEATURES, tags = { rack = "r" .. (i - 1) % 3 + 1 } }
+  end
+  local topics = { { name = "t", partitions = 12, replicas = 3, min_in_sync = 2 } }
+  local assignments = veena.settle({}, veena.cluster{ members = members, topics = topics }):assignments("t")
+  for _, a in ipairs(assignments) do
+    a.stats = { bytes = GB }
+  end
+  for _, member in ipairs(members) do
+    member.stats = { bytes = 6 * GB, capacity = 100 * GB }
+  end
+  return { members = members, topics = topics, assignments = assignments }
+end
+
+local function in_racks(events, duration_s)
+  return { duration_s = duration_s, cluster = describe_racks(), events = events }
+end
+
+local function avoiding(id)
+  return { layout = veena.policy{ name = "layout.lua", source = ([[--!veena 2
+    return require("shipped.layout").with{ name = "avoid", forbids = function(_, _, m) return m.id == "%s" end }
+  ]]):format(id) } }
+end
+
+describe("the times of a replay", function()
+  it("include the shards that a cap leaves without a worker", function()
+    local members = {}
+    for i = 1, 3 do
+      members[i] = { id = "w" .. i, kind = "worker" }
+    end
+    local group = { members = members, topics = { { name = "jobs", partitions = 12 } } }
+    group.assignments = veena.settle({}, veena.cluster(group)):assignments("jobs")
+    local crash = { duration_s = 105, cluster = {}, worker_groups = { { cluster = group } },
+      events = { { at_s = 5, event = "silence", member = "w1", group = 1 } } }
+    local past = veena.replay({}, crash)
+    assert.near(4 * 10, past.down_s, 8)
+    assert.equal(0, past.down_at_end)
+    local capped = veena.replay({ layout = veena.shipped("layout", { max_per_broker = 4 }) }, crash)
+    assert.near(4 * 100, capped.down_s, 1)
+    assert.near(4 * 90, capped.offline_s, 8)
+    assert.equal(4, capped.down_at_end)
+  end)
+
+  it("show what a rebuild gains", function()
+    local past = veena.replay({}, in_racks({ B1_DIES }, 605))
+    assert.near(6 * 600, past.under_replicated_s, 1)
+    assert.near(6 * 600, past.unprotected_s, 1)
+    assert.same({ 0, 6, 6 }, { past.down_at_end, past.under_replicated_at_end, past.unprotected_at_end })
+    local rebuilt = veena.replay(rebuilding(60), in_racks({ B1_DIES }, 605))
+    assert.near(6 * 120, rebuilt.under_replicated_s, 6 * 35)
+    assert.same({ 0, 0 }, { rebuilt.under_replicated_at_end, rebuilt.unprotected_at_end })
+  end)
+
+  it("tell a rebuild in the wrong rack from a good one", function()
+    local layout = avoiding("b4")
+    layout.rebalance = rebuilding(60).rebalance
+    local outcome = veena.replay(layout, in_racks({ B1_DIES }, 605))
+    assert.same({ 0, 12 }, { outcome.under_replicated_at_end, outcome.unprotected_at_end })
+  end)
+
+  it("give nothing to a candidate that notices a failure later", function()
+    local both = in_racks({ B1_DIES, { at_s = 5, event = "silence", member = "b2" } }, 105)
+    local past = veena.replay({}, both)
+    local patient = veena.replay({}, both, { settings = { failover_after_s = 25 } })
+    assert.is_true(patient.below_min_in_sync_s < past.below_min_in_sync_s)
+    assert.is_true(patient.down_s > past.down_s + 10)
+    assert.equal(past.under_replicated_s, patient.under_replicated_s)
+  end)
+end)
+
+describe("the migration to a candidate's layout", function()
+  local APART = { separates_migration = true }
+
+  it("is part of the replay, unless it is asked for apart", function()
+    local mixed = veena.replay(avoiding("b4"), in_racks({}, 600))
+    assert.is_nil(mixed.migration)
+    assert.equal(6, mixed.copies)
+    local apart = veena.replay(avoiding("b4"), in_racks({}, 600), APART)
+    assert.same({ 6, 6 * GB }, { apart.migration.copies, apart.migration.bytes })
+    assert.same({ 0, 0 }, { apart.copies, apart.leader_changes })
+  end)
+
+  it("is empty for the same layout, even while moves are pending", function()
+    local growing = in_racks({ B1_DIES }, 300)
+    table.insert(growing.cluster.members,
+      { id = "b7", features = FEATURES, tags = { rack = "r2" }, stats = { bytes = 0, capacity = 100 * GB } })
+    local past = veena.replay({}, growing)
+    assert.is_true(past.copies > 0)
+    assert.same(past, veena.replay({ layout = veena.shipped("layout") }, growing, APART))
+  end)
+
+  it("leaves a pending drain and a pending repair to the replay", function()
+    for field, value in pairs{ draining = true, status = "dead" } do
+      local pending = in_racks({}, 600)
+      pending.cluster.members[4][field] = value
+      local outcome = veena.replay(avoiding("b4"), pending, APART)
+      assert.equal(0, outcome.migration and outcome.migration.copies or 0)
+      assert.equal(6, outcome.copies)
+    end
+  end)
+end)

@@ -3,15 +3,17 @@
 local EXIT = require "veena.exit_codes"
 local agreement = require "veena.replay.agreement"
 local client = require "veena.client"
+local figures = require "veena.replay.figures"
 local files = require "veena.files"
+local fixture = require "veena.replay.fixture"
 local output = require "veena.output"
 local period = require "veena.replay.period"
 local progress = require "veena.progress"
+local replay_events = require "veena.spec.replay_events"
 local report = require "veena.replay.report"
 local simulate = require "veena.commands.simulate"
 local spec = require "veena.spec"
 local translate = require "veena.replay.translate"
-local write_fixture = require "veena.replay.fixture"
 
 local replay = {}
 
@@ -48,14 +50,16 @@ local function run(what, policies, incident, settings)
   progress.begin(what, "seconds")
   progress.show(0, total_s)
   return spec.replay(policies, incident,
-    { settings = settings, progress = function(at_s) progress.show(math.floor(at_s), total_s) end })
+    { settings = settings, separates_migration = true,
+      progress = function(at_s) progress.show(math.floor(at_s), total_s) end })
 end
 
 ---A failing policy may be the very incident, so it must not keep the candidate from running.
+---@param policies table<string, userdata> those that hold for the whole period
 ---@param incident veena.Incident
 ---@return veena.ReplayFigures? figures, string? fault
-local function run_past_policies(incident)
-  local ok, result = pcall(run, "replaying", {}, incident)
+local function run_past_policies(policies, incident)
+  local ok, result = pcall(run, "replaying", policies, incident)
   if ok then
     return result
   end
@@ -88,8 +92,8 @@ end
 ---@return string? assumption
 local function describe_uncounted_silence(settings)
   if settings.failover_after_s or settings.dead_after_s then
-    return "Do not choose timeouts by the rows offline and rejecting writes. They start when a failure is noticed,"
-      .. " but writes to a silent leader already fail before that, and for longer with a longer timeout."
+    return "Do not choose timeouts by the rows offline and rejecting writes, which start when a failure is noticed."
+      .. " Use the row that counts from the last heartbeat."
   end
 end
 
@@ -115,19 +119,50 @@ function replay.simulate(c, call, request)
   if uncounted_silence then
     table.insert(translation.assumptions, 1, uncounted_silence)
   end
-  local replayed, fault = run_past_policies(incident)
+  local replayed, fault = run_past_policies({}, incident)
   local candidate = simulate.try(run, "replaying the candidate", held.policies, incident, held.settings)
   local disagreements = {}
+  local comparison = { better = {}, worse = {} }
   if replayed then
+    comparison = figures.compare(replayed, candidate)
     disagreements = agreement.list_differences(translation.real, replayed)
   end
   report.show(call, { since = period.format_time(translation.start_ms),
     ["until"] = period.format_time(translation.end_ms), duration_s = incident.duration_s,
     is_shortened = translation.start_ms > wanted.since_ms, events = #incident.events, real = translation.real,
     replayed = replayed, replay_fault = fault, candidate = candidate, agrees = replayed ~= nil and not disagreements[1],
+    better = comparison.better, worse = comparison.worse,
     disagreements = disagreements, assumptions = translation.assumptions, not_replayed = translation.not_replayed },
     translation.start_ms)
   return 0
+end
+
+---Loads the folder's policies as the spec will.
+---@param dir string
+---@return table<string, userdata> by kind
+local function load_folder(dir)
+  local policies = {}
+  for _, kind in ipairs(replay_events.KINDS) do
+    local path = ("%s/%s.lua"):format(dir, kind)
+    if files.exists(path) then
+      policies[kind] = simulate.try(spec.policy, path)
+    end
+  end
+  return policies
+end
+
+---The period may include the push of the fix, so a revert holds the policies of its start.
+---@param policies table<string, userdata> those of the folder
+---@param incident veena.Incident
+---@param limits veena.Limit[]
+---@return boolean
+local function passes_after_revert(policies, incident, limits)
+  local reverted = {}
+  for kind in pairs(policies) do
+    reverted[kind] = replay_events.load_policy(kind, incident.policies[kind])
+  end
+  local outcome = run_past_policies(reverted, incident)
+  return outcome ~= nil and fixture.is_within(outcome, limits)
 end
 
 ---@param c table
@@ -136,18 +171,30 @@ function replay.fixture(c, call)
   if call.args[2] then
     client.fail(EXIT.USAGE, "policy fixture: --since takes the place of a decision's id, so name only a directory")
   end
-  local translation = download(c, period.read("policy fixture", call.options))
-  local replayed = simulate.try(run, "replaying", {}, translation.incident)
-  for _, difference in ipairs(agreement.list_differences(translation.real, replayed)) do
-    warn("the replay disagrees with what really happened in " .. report.describe_disagreement(difference))
-  end
   local dir = call.args[1] or "."
+  local wanted = period.read("policy fixture", call.options)
+  local policies = load_folder(dir)
+  local translation = download(c, wanted)
+  local incident = translation.incident
   local name = ("%s/incident_%s_spec.lua"):format(dir, os.date("!%Y%m%d_%H%M%S", translation.start_ms // 1000))
   if files.exists(name) then
     client.fail(EXIT.FAILED, name .. " exists and may have your edits; remove it first")
   end
+  local replayed, fault = run_past_policies({}, incident)
+  if not replayed then
+    warn("the policies of that time fail in the replay: " .. fault)
+  end
+  for _, difference in ipairs(replayed and agreement.list_differences(translation.real, replayed) or {}) do
+    warn("the replay disagrees with what really happened in " .. report.describe_disagreement(difference))
+  end
+  local limits = fixture.choose_limits(simulate.try(run, "replaying the folder's policies", policies, incident))
+  if not next(policies) then
+    warn(("%s has no policy, so the spec tests no fix; put the fix there, and write the spec again"):format(dir))
+  elseif passes_after_revert(policies, incident, limits) then
+    warn("a revert to the incident's policies would pass this spec too, because the folder's are not clearly better")
+  end
   files.make_directory(dir)
-  files.write(name, write_fixture(translation, replayed))
+  files.write(name, fixture.write(translation, replayed, limits))
   print(name)
 end
 

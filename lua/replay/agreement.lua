@@ -8,6 +8,8 @@ local agreement = {}
 local TOLERANCE_FRACTION = 0.25
 local TOLERANCE_COUNT = 3
 local COUNTS = { "leader_changes", "copies", "shard_moves" }
+local TOLERANCE_S = 3 -- for each partition that was down
+local DOWNTIMES = { "offline_s", "below_min_in_sync_s", "down_s" }
 
 ---@param figures veena.ReplayFigures
 ---@return table<string, integer> marks by member
@@ -22,8 +24,8 @@ end
 ---@class veena.Disagreement
 ---@field figure string a field of veena.ReplayFigures
 ---@field member? string whose dead marks differ
----@field real integer
----@field replayed integer
+---@field real number
+---@field replayed number
 
 ---@param real veena.ReplayFigures
 ---@param replayed veena.ReplayFigures
@@ -41,10 +43,17 @@ function agreement.list_differences(real, replayed)
       table.insert(differences, { figure = "dead_marks", member = member, real = real_marks[member], replayed = count })
     end
   end
-  for _, figure in ipairs(COUNTS) do
-    if math.abs(real[figure] - replayed[figure]) > math.max(TOLERANCE_COUNT, TOLERANCE_FRACTION * real[figure]) then
-      table.insert(differences, { figure = figure, real = real[figure], replayed = replayed[figure] })
+  ---@type fun(figures: string[], tolerance: number)
+  local function compare(figures, tolerance)
+    for _, figure in ipairs(figures) do
+      if math.abs(real[figure] - replayed[figure]) > math.max(tolerance, TOLERANCE_FRACTION * real[figure]) then
+        table.insert(differences, { figure = figure, real = real[figure], replayed = replayed[figure] })
+      end
     end
+  end
+  compare(COUNTS, TOLERANCE_COUNT)
+  if real.down_s then -- A server of 0.7.0 does not count the shards that have no worker.
+    compare(DOWNTIMES, TOLERANCE_S * math.max(1, replayed.most_down or 0))
   end
   return differences
 end

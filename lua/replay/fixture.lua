@@ -3,10 +3,17 @@
 -- Names and labels come from the cluster's users. They reach the spec only through `literal`, and never as a comment.
 
 local agreement = require "veena.replay.agreement"
+local figures = require "veena.replay.figures"
 local literal = require "veena.literal"
 local maps = require "veena.spec.maps"
 local period = require "veena.replay.period"
 local spec = require "veena.spec"
+
+local fixture = {}
+
+-- A replay repeats exactly. The margin is for later releases, and for changes of the policies that matter little.
+local MARGIN_FRACTION = 0.1
+local MARGIN_LEAST = 3
 
 local HEAD = [[
 -- Replays the incident from %s to %s under the policies in this folder.
@@ -14,6 +21,11 @@ local HEAD = [[
 
 local veena = require "veena.spec"
 local here = debug.getinfo(1, "S").source:match("^@(.*/)") or ""
+
+-- The most that each figure may be, with its value under this folder's policies when the spec was written.
+-- The margin is a tenth, and at least 3. The state at the end has none. Times are in partition-seconds.
+local limits = {
+%s}
 
 local incident = { duration_s = %s }
 
@@ -61,22 +73,20 @@ local function list_dead(outcome)
 end
 
 describe("the incident of %s", function()
-  local replayed
-
-  setup(function()
-    replayed = veena.replay({}, incident)
-  end)
-
   %s("marks the same members dead as the cluster did, under the policies of that time", function()
-    assert.same(list_dead(real), list_dead(replayed))
+    assert.same(list_dead(real), list_dead(veena.replay({}, incident)))
   end)
 
-  it("goes no worse under the policies in this folder", function()
-    local candidate = veena.replay(load_folder(), incident)
-    for _, figure in ipairs{ "copies", "shard_moves", "offline_s", "below_min_in_sync_s" } do
-      assert(candidate[figure] <= replayed[figure],
-        ("%%s rose from %%g to %%g"):format(figure, replayed[figure], candidate[figure]))
+  it("stays within its limits under the policies in this folder", function()
+    local outcome = veena.replay(load_folder(), incident, { separates_migration = true })
+    local excesses = {}
+    for figure, limit in pairs(limits) do
+      if outcome[figure] > limit then
+        table.insert(excesses, ("%%s is %%g, and its limit is %%g"):format(figure, outcome[figure], limit))
+      end
     end
+    table.sort(excesses)
+    assert(not excesses[1], table.concat(excesses, "\n"))
   end)
 end)
 ]]
@@ -105,10 +115,68 @@ local function write_event(event)
   return ("  { %s },\n"):format(table.concat(fields, ", "))
 end
 
+---@class veena.Limit
+---@field field string
+---@field value number
+---@field limit integer
+
+---The bytes have no limit, because they follow the copies, and are unknown without sizes.
+---@param outcome veena.ReplayFigures under the folder's policies
+---@return veena.Limit[]
+function fixture.choose_limits(outcome)
+  local limits = {}
+  for _, row in ipairs(figures.ROWS) do
+    if row.noise and row.field ~= "bytes" then
+      local value = outcome[row.field]
+      local margin = 0
+      if row.noise > 0 then
+        margin = math.max(MARGIN_LEAST, MARGIN_FRACTION * value)
+      end
+      table.insert(limits, { field = row.field, value = value, limit = math.ceil(value + margin) })
+    end
+  end
+  return limits
+end
+
+---@param outcome veena.ReplayFigures
+---@param limits veena.Limit[]
+---@return boolean
+function fixture.is_within(outcome, limits)
+  for _, item in ipairs(limits) do
+    if outcome[item.field] > item.limit then
+      return false
+    end
+  end
+  return true
+end
+
+---@param limits veena.Limit[]
+---@return string
+local function write_limits(limits)
+  local lines = {}
+  for i, item in ipairs(limits) do
+    lines[i] = ("  %-32s -- was %.0f\n"):format(("%s = %d,"):format(item.field, item.limit), item.value)
+  end
+  return table.concat(lines)
+end
+
 ---@param translation veena.Translation
----@param replayed veena.ReplayFigures under the policies of that time
+---@param replayed? veena.ReplayFigures under the policies of that time, unless they fail
+---@return boolean
+local function repeats_dead_marks(translation, replayed)
+  for _, difference in ipairs(replayed and agreement.list_differences(translation.real, replayed) or {}) do
+    if difference.member then
+      return false
+    end
+  end
+  return replayed ~= nil
+end
+
+---@param translation veena.Translation
+---@param replayed? veena.ReplayFigures under the policies of that time, unless they fail
+---@param limits veena.Limit[]
 ---@return string spec
-return function(translation, replayed)
+function fixture.write(translation, replayed, limits)
   local incident = translation.incident
   local events = {}
   for i, event in ipairs(incident.events) do
@@ -119,8 +187,8 @@ return function(translation, replayed)
     other_times[i] = item.at_s
   end
   local since = period.format_time(translation.start_ms)
-  local parts = { HEAD:format(since, period.format_time(translation.end_ms), literal(incident.duration_s, spec.null),
-    table.concat(events), literal(translation.real, spec.null, "", 13),
+  local parts = { HEAD:format(since, period.format_time(translation.end_ms), write_limits(limits),
+    literal(incident.duration_s, spec.null), table.concat(events), literal(translation.real, spec.null, "", 13),
     literal(translation.assumptions, spec.null, "", 23), literal(other_times, spec.null, "", 29)) }
   for _, data in ipairs(DATA) do
     if next(incident[data.field] or {}) then
@@ -128,12 +196,12 @@ return function(translation, replayed)
         :format(data.comment, data.field, literal(incident[data.field], spec.null, "", 12 + #data.field)))
     end
   end
-  local first_case = "it"
-  for _, difference in ipairs(agreement.list_differences(translation.real, replayed)) do
-    if difference.member then
-      first_case = "pending"
-    end
+  local first_case = "pending"
+  if repeats_dead_marks(translation, replayed) then
+    first_case = "it"
   end
   table.insert(parts, CASES:format(since, first_case))
   return table.concat(parts)
 end
+
+return fixture

@@ -1,5 +1,6 @@
 -- Print the report of `veena simulate --since`.
 
+local figures = require "veena.replay.figures"
 local format_bytes = require "veena.format_bytes"
 local json = require "veena.json"
 local output = require "veena.output"
@@ -17,6 +18,8 @@ local report = {}
 ---@field replayed? veena.ReplayFigures nil if a policy of that time fails in the test kit
 ---@field replay_fault? string
 ---@field candidate veena.ReplayFigures
+---@field better string[] the fields in which the candidate beats the replay
+---@field worse string[]
 ---@field agrees boolean
 ---@field disagreements veena.Disagreement[]
 ---@field assumptions string[]
@@ -25,27 +28,11 @@ local report = {}
 local ITEMS_SHOWN = 10
 local COLUMNS = { "real", "replayed", "candidate" }
 
----@param seconds number
----@return string
-local function format_seconds(seconds)
-  return ("%.0f"):format(seconds)
-end
-
-local ROWS = {
-  { title = "dead marks", field = "dead_marks", format = function(marks) return tostring(#marks) end },
-  { title = "leader changes", field = "leader_changes", format = tostring },
-  { title = "copies", field = "copies", format = tostring },
-  { title = "copied bytes", field = "bytes", format = format_bytes },
-  { title = "shard moves", field = "shard_moves", format = tostring, is_optional = true },
-  { title = "offline, partition-seconds", field = "offline_s", format = format_seconds },
-  { title = "rejecting writes, partition-seconds", field = "below_min_in_sync_s", format = format_seconds },
-}
-
 ---@param r veena.ReplayReport
 local function show_figures(r)
   local rows = {}
-  for _, row in ipairs(ROWS) do
-    local cells = { row.title }
+  for _, row in ipairs(figures.ROWS) do
+    local cells = { row.title or row.name }
     local is_shown = not row.is_optional
     for i, column in ipairs(COLUMNS) do
       local value = r[column] and r[column][row.field]
@@ -59,14 +46,57 @@ local function show_figures(r)
   output.table({ "FIGURE", "REAL", "REPLAYED", "CANDIDATE" }, rows)
 end
 
+---@param words string[]
+---@return string
+local function join(words)
+  if not words[2] then
+    return words[1]
+  end
+  return ("%s and %s"):format(table.concat(words, ", ", 1, #words - 1), words[#words])
+end
+
+---@param fields string[]
+---@return string
+local function name_rows(fields)
+  local names = {}
+  for i, field in ipairs(fields) do
+    names[i] = figures.BY_FIELD[field].name
+  end
+  return join(names) or "no row"
+end
+
+---@param r veena.ReplayReport
+local function show_comparison(r)
+  if r.better[1] or r.worse[1] then
+    print(("\nThe candidate is better in %s; it is worse in %s."):format(name_rows(r.better), name_rows(r.worse)))
+  elseif r.replayed then
+    print("\nThe candidate is neither better nor worse in any row.")
+  end
+end
+
+---@param migration veena.Migration
+local function show_migration(migration)
+  local costs = {}
+  for _, field in ipairs{ "copies", "leader_changes", "shard_moves" } do
+    if migration[field] > 0 then
+      table.insert(costs, ("%s: %d"):format(figures.BY_FIELD[field].name, migration[field]))
+    end
+  end
+  if migration.bytes then
+    table.insert(costs, "copied bytes: " .. format_bytes(migration.bytes))
+  end
+  print(("The table leaves out the one-time migration to the candidate's layout (%s).")
+    :format(table.concat(costs, ", ")))
+end
+
 ---@param difference veena.Disagreement
 ---@return string
 function report.describe_disagreement(difference)
-  local subject = difference.figure:gsub("_", " ")
+  local subject = figures.BY_FIELD[difference.figure].name
   if difference.member then
     subject = ("%s of %s"):format(subject, output.clean(difference.member))
   end
-  return ("%s: %d real, %d replayed"):format(subject, difference.real, difference.replayed)
+  return ("%s: %.0f real, %.0f replayed"):format(subject, difference.real, difference.replayed)
 end
 
 ---@param heading string
@@ -113,6 +143,10 @@ local function show(r, start_ms, shows_all)
   print(("Replayed %s to %s (%s); events: %d\n"):format(r.since, r["until"],
     output.age_s(math.floor(r.duration_s)), r.events))
   show_figures(r)
+  show_comparison(r)
+  if r.candidate.migration then
+    show_migration(r.candidate.migration)
+  end
   show_agreement(r, shows_all)
   show_list("Assumed:", r.assumptions, true)
   local lines = {}
@@ -133,13 +167,13 @@ end
 ---@param r veena.ReplayReport
 ---@param start_ms integer
 function report.show(call, r, start_ms)
-  for _, list in ipairs{ r.disagreements, r.assumptions, r.not_replayed } do
+  for _, list in ipairs{ r.better, r.worse, r.disagreements, r.assumptions, r.not_replayed } do
     json.array(list)
   end
   for _, column in ipairs(COLUMNS) do
-    local figures = r[column] or {}
-    json.array(figures.dead_marks or {})
-    json.array(figures.skipped or {})
+    local outcome = r[column] or {}
+    json.array(outcome.dead_marks or {})
+    json.array(outcome.skipped or {})
   end
   output.answer(call, r, { method = "GET", body = call.global.json and json.encode(r) .. "\n" }, function()
     show(r, start_ms, call.options.all)

@@ -2,6 +2,7 @@
 
 local Groups = require "veena.replay.groups"
 local Load = require "veena.replay.load"
+local figures = require "veena.replay.figures"
 local format_bytes = require "veena.format_bytes"
 local maps = require "veena.spec.maps"
 local replay_events = require "veena.spec.replay_events"
@@ -20,6 +21,7 @@ for _, kind in ipairs(replay_events.KINDS) do
   IS_REPLAYED[kind] = true
 end
 local OF_POLICIES = { push = true, pause = true, resume = true }
+local SAME_FAULT_MS = 60000
 
 ---A member can have fallen silent before the period began.
 ---@param history table
@@ -67,12 +69,45 @@ end
 ---@param event table
 ---@return string
 local function describe(event)
-  if event.text then
+  if event.others then
+    return ("%s (and %d more on that member)"):format(event.text, event.others)
+  elseif event.text then
     return event.text
   elseif OF_POLICIES[event.event] then
     return ("%s of the %s policy"):format(event.event, event.kind)
   end
   return ("%s of %s, which serves no topic"):format(event.event, event.member)
+end
+
+---A follower can fall out of sync before its silence is noticed, which the replay repeats. The faults of one member's
+---partitions in one minute become one line.
+---@param events table[] in the order of the log
+---@return table[] events
+local function merge_partition_faults(events)
+  local silent_ms = {}
+  for i = #events, 1, -1 do
+    local event = events[i]
+    if event.event == "silence" then
+      silent_ms[event.member] = event.time_ms
+    elseif event.event == "other" and event.name == "lag" then
+      event.is_explained = event.time_ms >= (silent_ms[event.member] or math.huge)
+    end
+  end
+  local merged = {}
+  local first_of = {}
+  for _, event in ipairs(events) do
+    local key = event.event == "other" and event.member and event.name .. " " .. event.member
+    local first = first_of[key]
+    if not key then
+      table.insert(merged, event)
+    elseif first and event.time_ms - first.time_ms < SAME_FAULT_MS then
+      first.others = (first.others or 0) + 1
+    elseif not event.is_explained then
+      first_of[key] = event
+      table.insert(merged, event)
+    end
+  end
+  return merged
 end
 
 ---@param history table
@@ -82,7 +117,7 @@ end
 local function translate_events(history, groups, load)
   local events = {}
   local not_replayed = {}
-  for _, event in ipairs(history.events) do
+  for _, event in ipairs(merge_partition_faults(history.events)) do
     event.at_s = to_offset_s(history, event.time_ms)
     event.time_ms = nil
     if event.event == "join" then
@@ -142,9 +177,17 @@ local function read_outcome(history)
   for i, mark in ipairs(outcome.dead_marks) do
     dead_marks[i] = { member = mark.member, at_s = to_offset_s(history, mark.time_ms) }
   end
-  return { dead_marks = dead_marks, leader_changes = outcome.leader_changes, copies = outcome.copies,
-    shard_moves = outcome.shard_moves, offline_s = outcome.offline_ms / 1000,
-    below_min_in_sync_s = outcome.below_min_in_sync_ms / 1000 }
+  local real = {}
+  for _, row in ipairs(figures.ROWS) do -- A server of 0.7.0 lacks some.
+    local ms = outcome[row.field:gsub("_s$", "_ms")]
+    if ms and row.field:find("_s$") then
+      real[row.field] = ms / 1000
+    else
+      real[row.field] = outcome[row.field]
+    end
+  end
+  real.dead_marks = dead_marks
+  return real
 end
 
 ---@param incident veena.Incident
@@ -177,6 +220,9 @@ local function list_assumptions(incident, load)
     "The log has no slowness. No broker was slow or had a faulty replica, and one that returned caught up at once.",
     "A silence that ended before the cluster noticed it is not replayed, unless the broker had crashed.",
   }
+  if incident.worker_groups[1] then
+    table.insert(assumptions, "A shard starts and stops at once, and never fails.")
+  end
   for _, member in ipairs(incident.cluster.members) do
     if member.beside then
       table.insert(assumptions, "A broker that runs beside a server fails together with that server.")

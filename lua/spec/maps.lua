@@ -1,7 +1,8 @@
--- Visit maps in a fixed order, so that results and messages do not depend on that of `pairs`.
+-- Helpers for tables that are maps.
 
 local maps = {}
 
+---Results and messages must not depend on the order of `pairs`.
 ---@generic K
 ---@param map table<K, any>
 ---@return K[]
@@ -12,6 +13,19 @@ function maps.sorted_keys(map)
   end
   table.sort(keys)
   return keys
+end
+
+---@param base table
+---@param changes table
+---@return table merged a new one
+function maps.merge(base, changes)
+  local merged = {}
+  for _, source in ipairs{ base, changes } do
+    for name, value in pairs(source) do
+      merged[name] = value
+    end
+  end
+  return merged
 end
 
 return maps

@@ -5,6 +5,8 @@
 local Outcome = require "veena.spec.replay_outcome"
 local events = require "veena.spec.replay_events"
 local leader = require "veena.spec.leader"
+local maps = require "veena.spec.maps"
+local migration = require "veena.spec.replay_migration"
 local veena = require "veena.spec"
 
 ---@class veena.Incident
@@ -17,20 +19,8 @@ local veena = require "veena.spec"
 
 ---@class veena.ReplayOptions
 ---@field settings? table<string, any> these hold for the whole period
+---@field separates_migration? boolean the replay starts after the moves that a changed layout causes
 ---@field progress? fun(at_s: number) is called as the brokers' time passes
-
----@param base table
----@param changes table
----@return table
-local function merge(base, changes)
-  local merged = {}
-  for _, source in ipairs{ base, changes } do
-    for name, value in pairs(source) do
-      merged[name] = value
-    end
-  end
-  return merged
-end
 
 ---The members get their leases while the cluster is built. If the settings came later, a failover would still wait for
 ---the lease of the past, however short the candidate's timeouts are.
@@ -41,7 +31,7 @@ local function build_cluster(description, settings)
   if not next(settings) then
     return veena.cluster(description)
   end
-  return veena.cluster(merge(description, { settings = merge(description.settings or {}, settings) }))
+  return veena.cluster(maps.merge(description, { settings = maps.merge(description.settings or {}, settings) }))
 end
 
 ---The load of a replay never changes, so periodic reports would only repeat it, at most of the replay's cost. They are
@@ -81,6 +71,26 @@ local function play(fleet, incident)
   fleet.outcome:finish()
 end
 
+---Returns nil if the candidate holds nothing that says where partitions belong.
+---@param incident veena.Incident
+---@param first_policies table<string, userdata>
+---@param held { policies: table<string, userdata>, settings: table<string, any> }
+---@return veena.LayoutChange?
+local function find_layout_change(incident, first_policies, held)
+  local settings = {}
+  for name in pairs(veena.fleet_defaults) do
+    settings[name] = held.settings[name]
+  end
+  if not (held.policies.layout or held.policies.placement or next(settings)) then
+    return nil
+  end
+  local before = maps.merge(first_policies, {})
+  for _, kind in ipairs{ "layout", "placement" } do
+    before[kind] = events.load_policy(kind, (incident.policies or {})[kind])
+  end
+  return { before = before, after = first_policies, settings = settings }
+end
+
 ---@param policies? table<string, userdata> by kind. They hold for the whole period; the other kinds change as they did.
 ---@param incident veena.Incident
 ---@param options? veena.ReplayOptions
@@ -95,16 +105,30 @@ return function(policies, incident, options)
   for _, kind in ipairs(events.KINDS) do
     first_policies[kind] = held.policies[kind] or events.load_policy(kind, (incident.policies or {})[kind])
   end
+  local change = options.separates_migration and find_layout_change(incident, first_policies, held)
+  local migrated = { copies = 0, leader_changes = 0, shard_moves = 0 }
+  ---@type fun(description: table, has_workers: boolean): table
+  local function migrate(description, has_workers)
+    if not change then
+      return description
+    end
+    return migration.apply(description, change, migrated, has_workers)
+  end
   local outcome = Outcome.new()
-  local timeline = veena.timeline(first_policies, build_cluster(incident.cluster, held.settings),
+  local timeline = veena.timeline(first_policies, build_cluster(migrate(incident.cluster, false), held.settings),
     { brokers = choose_brokers(incident.brokers or {}) })
   if options.progress then
     function timeline.run.progress() options.progress(timeline.run.now_s) end
   end
   play({ timeline = timeline, start_s = 0, held = held, outcome = outcome }, incident)
   for i, group in ipairs(incident.worker_groups or {}) do
-    timeline = veena.timeline(first_policies, build_cluster(group.cluster, events.worker_settings(held.settings)))
+    timeline = veena.timeline(first_policies,
+      build_cluster(migrate(group.cluster, true), events.worker_settings(held.settings)))
     play({ timeline = timeline, group = i, start_s = group.start_s or 0, held = held, outcome = outcome }, incident)
   end
-  return outcome:figures()
+  local figures = outcome:figures()
+  if migrated.copies + migrated.leader_changes + migrated.shard_moves > 0 then
+    figures.migration = migrated
+  end
+  return figures
 end

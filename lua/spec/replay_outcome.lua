@@ -1,4 +1,4 @@
--- Count what happens in a replay. src/service/replay/outcome.c counts the same in the log.
+-- Count what happens in a replay. src/service/replay/outcome.c counts the same in the log, with the same tally.
 
 local controller = require "veena.spec.controller"
 
@@ -10,6 +10,14 @@ local controller = require "veena.spec.controller"
 ---@field shard_moves integer
 ---@field offline_s number summed over the partitions and shards
 ---@field below_min_in_sync_s number summed over the partitions
+---@field down_s number in either of those conditions, from the last heartbeat of the member that has failed
+---@field under_replicated_s number
+---@field unprotected_s number in fewer racks than the fleet allows
+---@field down_at_end integer
+---@field under_replicated_at_end integer
+---@field unprotected_at_end integer
+---@field most_down? integer at one time; only in a replay
+---@field migration? veena.Migration
 ---@field skipped? { at_s: number, event: string, subject: string?, reason: string }[] events that could not be applied
 
 ---@class veena.ReplayOutcome
@@ -17,17 +25,14 @@ local controller = require "veena.spec.controller"
 ---@field package run veena.Run the one that is being watched
 ---@field package start_s number when that run began
 ---@field package has_workers boolean
----@field package sampled_s number
----@field package offline integer partitions, since `sampled_s`
----@field package below_min integer
+---@field package tally userdata of that run
 ---@field package dead table<string, true> the silent members that were dead then
 local Outcome = {}
 Outcome.__index = Outcome
 
 ---@return veena.ReplayOutcome
 function Outcome.new()
-  local total = { dead_marks = {}, leader_changes = 0, copies = 0, shard_moves = 0, offline_s = 0,
-    below_min_in_sync_s = 0, skipped = {} }
+  local total = { dead_marks = {}, leader_changes = 0, copies = 0, shard_moves = 0, skipped = {} }
   return setmetatable({ total = total }, Outcome)
 end
 
@@ -55,10 +60,7 @@ end
 function Outcome:sample()
   local run = self.run
   local total = self.total
-  total.offline_s = total.offline_s + self.offline * (run.now_s - self.sampled_s)
-  total.below_min_in_sync_s = total.below_min_in_sync_s + self.below_min * (run.now_s - self.sampled_s)
-  self.sampled_s = run.now_s
-  self.offline, self.below_min = controller.count_unavailable(run.cluster)
+  controller.update_tally(run.cluster, self.tally, run.now_s, run.silent)
   local dead = find_dead(run)
   for id in pairs(dead) do
     if not self.dead[id] then
@@ -76,9 +78,7 @@ function Outcome:watch(run, start_s, has_workers)
   self.run = run
   self.start_s = start_s
   self.has_workers = has_workers
-  self.sampled_s = run.now_s
-  self.offline = 0
-  self.below_min = 0
+  self.tally = controller.new_tally()
   self.dead = find_dead(run)
   function run.observe() self:sample() end
   self:sample()
@@ -99,6 +99,9 @@ end
 
 function Outcome:finish()
   self:sample()
+  for field, value in pairs(controller.read_tally(self.tally)) do
+    self.total[field] = (self.total[field] or 0) + value
+  end
   self.total.leader_changes = self.total.leader_changes + self.run.report.leader_changes
   for _, move in ipairs(self.run.report.moves) do
     self:count_move(move.bytes)
@@ -117,8 +120,11 @@ function Outcome:figures()
   if total.copies == 0 then
     total.bytes = 0
   end
-  total.offline_s = round_to_ms(total.offline_s)
-  total.below_min_in_sync_s = round_to_ms(total.below_min_in_sync_s)
+  for field, value in pairs(total) do
+    if field:find("_s$") then
+      total[field] = round_to_ms(value)
+    end
+  end
   return total
 end
 

@@ -43,7 +43,8 @@ local SECTIONS = {
 	{ heading = "A score", class = "spec.Score" },
 	{ heading = "A replay", class = "spec.Replay",
 		text = "`veena.replay` returns these fields.\n"
-			.. "`veena simulate --since --json` has them in `real`, `replayed` and `candidate`." },
+			.. "`veena simulate --since --json` has them in `real`, `replayed` and `candidate`.\n"
+			.. "Its lists `better` and `worse` name the fields in which the candidate differs from the replay." },
 }
 
 local definitions = ""

@@ -314,6 +314,10 @@ local KIT = [[
 ---@field max_copy_rate fun(self, id: string): integer
 ---@field cluster spec.Cluster
 
+---@class spec.ReplayOptions
+---@field settings? table
+---@field separates_migration? boolean
+
 ---@class spec.Replay
 ---Members that were marked dead, and workers that expired, each with `member` and `at_s`
 ---@field dead_marks { member: string, at_s: number }[]
@@ -322,10 +326,23 @@ local KIT = [[
 ---@field copies integer
 ---@field bytes? number
 ---@field shard_moves integer
----Seconds that partitions and shards were offline, summed over them
+---Seconds that partitions and shards were offline, summed over them. A shard without a worker is offline until it runs.
 ---@field offline_s number
 ---Seconds that partitions were below `min_in_sync`, summed over them
 ---@field below_min_in_sync_s number
+---Seconds in either of those conditions, counted from the failed member's last heartbeat, like the next two
+---@field down_s number
+---Seconds that partitions had fewer replicas in sync than their topic's `replicas`
+---@field under_replicated_s number
+---Seconds that their in-sync replicas were in fewer sites than `replicas` and the fleet allow
+---@field unprotected_s number
+---Partitions and shards that are down at the end; `under_replicated_at_end` and `unprotected_at_end` are alike
+---@field down_at_end integer
+---@field under_replicated_at_end integer
+---@field unprotected_at_end integer
+---@field most_down? integer
+---With the option `separates_migration`: the moves to a changed layout, which the other fields then leave out
+---@field migration? { copies: integer, bytes: number?, leader_changes: integer, shard_moves: integer }
 ---Events that have become impossible under these policies
 ---@field skipped { at_s: number, event: string, subject: string?, reason: string }[]
 
@@ -350,7 +367,7 @@ local KIT = [[
 ---@field params fun(policy: spec.Policy): table<string, any>
 ---@field try fun(policy: spec.Policy, c: spec.Cluster, arguments?: spec.TryArguments): spec.Trial
 ---@field timeline fun(policies: spec.Policies, c: spec.Cluster, o?: { brokers: spec.BrokerOptions? }): spec.Timeline
----@field replay fun(policies: spec.Policies, incident: table, options?: { settings: table? }): spec.Replay
+---@field replay fun(policies: spec.Policies, incident: table, options?: spec.ReplayOptions): spec.Replay
 ---@field settle fun(p: spec.Policies, c: spec.Cluster, o?: { passes: integer? }): spec.Cluster, integer, spec.Move[]
 ---@field simulate fun(policies: spec.Policies, c: spec.Cluster, scenario?: spec.Scenario): spec.Report, spec.Cluster
 ---@field score fun(c: spec.Cluster, options?: { site_tag: string? }): spec.Score

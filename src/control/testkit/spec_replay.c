@@ -1,11 +1,15 @@
 #include "control/testkit/spec_replay.h"
 
 #include <lauxlib.h>
+#include <math.h>
 #include <string.h>
 
+#include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
-#include "fsm/partitions/redundancy.h"
+#include "fsm/partitions/tally.h"
 #include "model/commands.h"
+
+#define TALLY_TYPE "veena.tally"
 
 enum { AT_CLUSTER = 1, AT_NAME, AT_FIELDS };
 
@@ -79,15 +83,62 @@ int spec_declare_features(lua_State *L)
 	return 0;
 }
 
-int spec_count_unavailable(lua_State *L)
+/* ---- The tally ---- */
+
+enum { AT_TALLY = 2, AT_TIME, AT_SILENT };
+
+static LUA_JUMPS int free_tally(lua_State *L)
+{
+	tally_fini(luaL_checkudata(L, 1, TALLY_TYPE));
+	return 0;
+}
+
+int spec_new_tally(lua_State *L)
+{
+	*(struct tally *)lua_newuserdatauv(L, sizeof(struct tally), 0) = (struct tally){ 0 };
+	if (luaL_newmetatable(L, TALLY_TYPE)) {
+		lua_pushcfunction(L, free_tally);
+		lua_setfield(L, -2, "__gc");
+	}
+	lua_setmetatable(L, -2);
+	return 1;
+}
+
+int spec_update_tally(lua_State *L)
 {
 	const struct cluster_view *v = &spec_check_cluster(L, AT_CLUSTER)->view;
-	uint64_t offline = 0, below_min = 0;
-	if (fsm_health_count(v->txn, v->members, FSM_HEALTH_OFFLINE, &offline) != 0 ||
-	    (fsm_health_is_indexed(v->txn, FSM_HEALTH_BELOW_MIN) &&
-	     fsm_health_count(v->txn, v->members, FSM_HEALTH_BELOW_MIN, &below_min) != 0))
+	struct tally *tally = luaL_checkudata(L, AT_TALLY, TALLY_TYPE);
+	const uint64_t time_ms = (uint64_t)llround(luaL_checknumber(L, AT_TIME) * 1000);
+	luaL_checktype(L, AT_SILENT, LUA_TTABLE);
+	const size_t count = lua_rawlen(L, AT_SILENT);
+	struct tally_absence *absences = lua_newuserdatauv(L, (count + 1) * sizeof(*absences), 0);
+	for (size_t i = 0; i < count; i++) {
+		luaL_argcheck(L, lua_rawgeti(L, AT_SILENT, (lua_Integer)i + 1) == LUA_TSTRING, AT_SILENT,
+		              "expected ids");
+		absences[i] = (struct tally_absence){ str_of(lua_tostring(L, -1)), time_ms };
+		lua_pop(L, 1);
+	}
+	const struct tally_state state = { v->txn, v->members, str_of(v->fleet.values[FSM_FLEET_SITE_TAG]), absences,
+		                           count };
+	if (tally_update(tally, &state, time_ms) != 0)
 		return luaL_error(L, "the state could not be read");
-	lua_pushinteger(L, (lua_Integer)offline);
-	lua_pushinteger(L, (lua_Integer)below_min);
-	return 2;
+	return 0;
+}
+
+int spec_read_tally(lua_State *L)
+{
+	const struct tally *tally = luaL_checkudata(L, 1, TALLY_TYPE);
+	lua_newtable(L);
+	lua_set_integer(L, "most_down", (lua_Integer)tally->most_down);
+	for (enum tally_condition c = 0; c < TALLY_COUNT; c++) {
+		lua_pushfstring(L, "%s_s", tally_names[c]);
+		lua_pushnumber(L, (lua_Number)tally->total_ms[c] / 1000);
+		lua_rawset(L, -3);
+		if (c < TALLY_DOWN)
+			continue;
+		lua_pushfstring(L, "%s_at_end", tally_names[c]);
+		lua_pushinteger(L, (lua_Integer)tally->partitions[c]);
+		lua_rawset(L, -3);
+	}
+	return 1;
 }

@@ -11,7 +11,11 @@ LUA_JUMPS int spec_submit(lua_State *L);
 LUA_JUMPS int spec_mark_unresponsive(lua_State *L);
 /* controller.declare_features(cluster, id, names): a running broker registers again with these features. */
 LUA_JUMPS int spec_declare_features(lua_State *L);
-/* controller.count_unavailable(cluster): the partitions that are offline, and those below min_in_sync. */
-LUA_JUMPS int spec_count_unavailable(lua_State *L);
+/* controller.new_tally(): see fsm/partitions/tally.h. */
+LUA_JUMPS int spec_new_tally(lua_State *L);
+/* controller.update_tally(cluster, tally, now_s, silent_ids) */
+LUA_JUMPS int spec_update_tally(lua_State *L);
+/* controller.read_tally(tally): its figures, under their names in veena.ReplayFigures. */
+LUA_JUMPS int spec_read_tally(lua_State *L);
 
 #endif /* CONTROL_TESTKIT_SPEC_REPLAY_H */

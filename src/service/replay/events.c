@@ -21,6 +21,13 @@ void incident_begin_event(struct incident_events *out, const char *name, uint64_
 	json_field_cstr(&out->w, "event", name);
 }
 
+void incident_write_unreplayed(struct incident_events *out, uint64_t time_ms, const char *text)
+{
+	incident_begin_event(out, "other", time_ms);
+	json_field_cstr(&out->w, "text", text);
+	json_end_object(&out->w);
+}
+
 /* ---- Topics ---- */
 
 void incident_write_topic(struct json_writer *w, struct store_txn *txn, struct str name, struct arena *arena)
@@ -206,6 +213,22 @@ static void write_other(struct incident_events *out, const struct incident_chang
 	json_end_object(&out->w);
 }
 
+/* A replayed copy never stalls. */
+static void write_stalls(struct incident_events *out, const struct incident_change *c)
+{
+	struct entry_command command;
+	for (const uint8_t *at = NULL; c->commands.count > 0 && entry_next(&c->commands, &at, &command);) {
+		if (command.type != CMD_MOVE_CANCEL)
+			continue;
+		const struct cmd_move_cancel *p = incident_read_command(&command, c->arena);
+		if (p && p->avoids_target)
+			incident_write_unreplayed(
+			    out, c->time_ms,
+			    arena_printf(c->arena, "the move of " STR_FMT "/%d to " STR_FMT " stalled",
+			                 STR_ARG(p->topic), (int)p->partition, STR_ARG(p->target)));
+	}
+}
+
 int incident_write_events(struct incident_events *out, const struct incident_change *c, struct fsm *fsm)
 {
 	const size_t earlier = out->count;
@@ -216,6 +239,8 @@ int incident_write_events(struct incident_events *out, const struct incident_cha
 		incident_write_member_events(out, c);
 	if (incident_has_changed(c, FSM_DOMAIN_TOPICS))
 		rc = write_topic_events(out, c, fsm);
+	if (c->is_decision)
+		write_stalls(out, c);
 	if (rc || c->is_decision)
 		return rc;
 	if (incident_has_changed(c, FSM_DOMAIN_SETTINGS))

@@ -14,6 +14,7 @@
 #include "service/hooks.h"
 
 #define RESPONSE_MAX (128u << 20)
+#define HEARTBEAT_SLACK_MS 2000
 
 enum phase { BEFORE_PERIOD, IN_PERIOD, COMPLETE };
 
@@ -22,7 +23,8 @@ struct incident {
 	enum phase phase;
 	struct fsm *fsm;
 	struct fsm_reader before, after;
-	uint64_t time_ms; /* of the latest entry; it never goes back, although a leader's clock may */
+	uint64_t time_ms;   /* of the latest entry; it never goes back, although a leader's clock may */
+	uint64_t logged_ms; /* the same, but before the period's start if that is between two entries */
 	uint64_t start_ms;
 	char leader[RAFT_NAME_MAX + 1]; /* the server that proposed the latest decision */
 	struct buf response, event_list, dead_marks;
@@ -64,6 +66,8 @@ void incident_free(struct incident *in)
 	buf_fini(&in->event_list);
 	buf_fini(&in->dead_marks);
 	buf_fini(&in->events.times);
+	buf_fini(&in->events.silences);
+	tally_fini(&in->outcome.tally);
 	arena_fini(&in->arena);
 	mem_free(in);
 }
@@ -107,6 +111,7 @@ static int begin_period(struct incident *in, const struct incident_state *state,
 	struct svc_past_view view = { .fsm = in->fsm, .txn = state->txn, .members = state->members };
 	uint64_t offset_ms;
 	in->phase = IN_PERIOD;
+	in->logged_ms = in->time_ms;
 	in->start_ms = in->time_ms = MAX(in->o.since_ms, in->time_ms);
 	int rc = fsm_get_clock_offset(state->txn, &offset_ms);
 	if (rc)
@@ -128,7 +133,7 @@ static int begin_period(struct incident *in, const struct incident_state *state,
 	const struct incident_change start = { .after = *state, .time_ms = in->start_ms, .arena = &in->arena };
 	incident_write_pauses(&in->events, &start, view.steady_ms);
 	incident_write_starting_members(&in->events, &start);
-	return rc ? rc : incident_count_health(&in->outcome, state, in->start_ms);
+	return rc ? rc : incident_count_health(&in->outcome, &in->events, &start);
 }
 
 static void put_list(struct incident *in, const char *name, struct json_writer *list)
@@ -138,11 +143,45 @@ static void put_list(struct incident *in, const char *name, struct json_writer *
 	json_put_raw(&in->w, (struct str){ (const char *)list->out->data, list->out->len });
 }
 
+/* Every server logs heartbeats, so a longer gap between two entries means that nothing could be committed. */
+static bool is_outage(const struct incident *in, struct store_txn *txn, uint64_t next_ms)
+{
+	int64_t interval_ms;
+	if (fsm_get_setting(txn, FSM_SETTING_MEMBER_HEARTBEAT_MS, &interval_ms) != 0)
+		interval_ms = in->o.flags[FSM_SETTING_MEMBER_HEARTBEAT_MS];
+	return next_ms > in->logged_ms + (uint64_t)interval_ms + HEARTBEAT_SLACK_MS;
+}
+
+static int note_outage(struct incident *in, const struct incident_state *state, uint64_t next_ms)
+{
+	const struct incident_change end = { .before = *state,
+		                             .time_ms = MIN(next_ms, in->o.until_ms),
+		                             .arena = &in->arena };
+	incident_write_outage(&in->events, in->time_ms, MAX(end.time_ms, in->time_ms), &in->arena);
+	in->logged_ms = next_ms;
+	return incident_count_outage(&in->outcome, &in->events, &end);
+}
+
+static void write_tally(struct incident *in)
+{
+	const struct tally *t = &in->outcome.tally;
+	for (enum tally_condition c = 0; c < TALLY_COUNT; c++) {
+		json_field_u64(&in->w, arena_printf(&in->arena, "%s_ms", tally_names[c]), t->total_ms[c]);
+		if (c >= TALLY_DOWN)
+			json_field_u64(&in->w, arena_printf(&in->arena, "%s_at_end", tally_names[c]), t->partitions[c]);
+	}
+}
+
 static int end_period(struct incident *in, const struct incident_state *state)
 {
 	struct incident_outcome *o = &in->outcome;
 	const uint64_t end_ms = MAX(in->o.until_ms, in->time_ms);
-	const int rc = incident_count_health(o, state, end_ms);
+	const struct incident_change end = {
+		.before = *state, .after = *state, .time_ms = end_ms, .arena = &in->arena
+	};
+	int rc = is_outage(in, state->txn, end_ms) ? note_outage(in, state, end_ms) : 0;
+	if (rc == 0)
+		rc = incident_count_health(o, &in->events, &end);
 	json_field_u64(&in->w, "end_ms", end_ms);
 	json_field_u64(&in->w, "format", fsm_get_format(state->txn));
 	put_list(in, "events", &in->events.w);
@@ -152,8 +191,7 @@ static int end_period(struct incident *in, const struct incident_state *state)
 	json_field_u64(&in->w, "copies", o->copies);
 	json_field_u64(&in->w, "leader_changes", o->leader_changes);
 	json_field_u64(&in->w, "shard_moves", o->shard_moves);
-	json_field_u64(&in->w, "offline_ms", o->offline_ms);
-	json_field_u64(&in->w, "below_min_in_sync_ms", o->below_min_ms);
+	write_tally(in);
 	json_end_object(&in->w);
 	json_end_object(&in->w);
 	return rc;
@@ -185,12 +223,22 @@ static int complete(struct incident *in, struct err *e)
 
 /* ---- The entries ---- */
 
-/* Raft's own entries have no time, and count as of the entry before. */
-static struct incident_change decode(struct incident *in, const struct entry *entry)
+/* Raft's own entries have no time. They count as of the next entry, because an election may end a long outage. */
+static uint64_t find_next_time_ms(const struct entry *entry, const struct entry *end)
+{
+	struct entry_view view;
+	while (entry < end && entry->kind != ENTRY_COMMAND)
+		entry++;
+	return entry < end && entry_decode(entry->data, entry->len, &view, NULL) == 0 ? view.header.time_ms : 0;
+}
+
+static struct incident_change decode(struct incident *in, const struct entry *entry, const struct entry *end)
 {
 	struct incident_change c = { .entry = entry, .time_ms = in->time_ms, .arena = &in->arena };
-	if (entry->kind != ENTRY_COMMAND || entry_decode(entry->data, entry->len, &c.commands, NULL) != 0)
+	if (entry->kind != ENTRY_COMMAND || entry_decode(entry->data, entry->len, &c.commands, NULL) != 0) {
+		c.time_ms = MAX(c.time_ms, find_next_time_ms(entry, end));
 		return c;
+	}
 	const struct str actor = c.commands.header.actor;
 	c.time_ms = MAX(c.time_ms, c.commands.header.time_ms);
 	c.is_decision = str_starts(actor, STR_LIT(POLICY_ACTOR_PREFIX)) || str_starts(actor, STR_LIT("core:")) ||
@@ -201,7 +249,7 @@ static struct incident_change decode(struct incident *in, const struct entry *en
 static void note_entry(struct incident *in, const struct incident_change *c)
 {
 	const struct str origin = c->commands.header.origin;
-	in->time_ms = c->time_ms;
+	in->time_ms = in->logged_ms = c->time_ms;
 	buf_put(&in->events.times, &c->time_ms, sizeof(c->time_ms));
 	if (c->is_decision && origin.len > 0 && origin.len <= RAFT_NAME_MAX) {
 		memcpy(in->leader, origin.p, origin.len);
@@ -240,7 +288,7 @@ static int apply_observed(struct incident *in, const struct entry *first, struct
 	if (rc)
 		return rc;
 	incident_count_decisions(&in->outcome, c);
-	return incident_count_health(&in->outcome, &c->after, c->time_ms);
+	return incident_count_health(&in->outcome, &in->events, c);
 }
 
 /* Applies one entry, or a run of routine ones, and returns their number in `*taken`. */
@@ -248,13 +296,18 @@ static int follow_period(struct incident *in, const struct entry *entries, size_
 {
 	struct incident_change last = { 0 };
 	struct incident_state before;
-	const int rc = read_state(&in->before, &before, e);
+	int rc = read_state(&in->before, &before, e);
 	if (rc)
 		return rc;
 	for (*taken = 0; *taken < count;) {
-		const struct incident_change c = decode(in, &entries[*taken]);
+		const struct incident_change c = decode(in, &entries[*taken], entries + count);
 		const bool is_event = !is_routine(c.entry, before.members);
-		if (c.time_ms > in->o.until_ms || (is_event && *taken > 0))
+		const bool ends_outage = is_outage(in, before.txn, c.time_ms);
+		if ((is_event || ends_outage) && *taken > 0)
+			break;
+		if (ends_outage && (rc = note_outage(in, &before, c.time_ms)) != 0)
+			return rc;
+		if (c.time_ms > in->o.until_ms)
 			break;
 		note_entry(in, &c);
 		last = c;
@@ -271,7 +324,7 @@ static int follow_period(struct incident *in, const struct entry *entries, size_
 static int approach_period(struct incident *in, const struct entry *entries, size_t count, size_t *taken, struct err *e)
 {
 	for (*taken = 0; *taken < count; ++*taken) {
-		const struct incident_change c = decode(in, &entries[*taken]);
+		const struct incident_change c = decode(in, &entries[*taken], entries + count);
 		if (c.time_ms > in->o.since_ms)
 			break;
 		note_entry(in, &c);
@@ -282,17 +335,27 @@ static int approach_period(struct incident *in, const struct entry *entries, siz
 			return rc;
 		if (in->time_ms >= in->o.until_ms)
 			return complete(in, e);
-		const struct incident_change c = decode(in, entries);
+		const struct incident_change c = decode(in, entries, entries + count);
 		note_entry(in, &c);
 		*taken = 1;
 	}
 	return fsm_apply(in->fsm, entries, *taken, in->results, e);
 }
 
+/* Leaves Raft's own entries at the end of a piece to the next one, which has the time for them. */
+static size_t count_dated(const struct entry *entries, size_t count)
+{
+	size_t dated = count;
+	while (dated > 0 && entries[dated - 1].kind != ENTRY_COMMAND)
+		dated--;
+	return dated > 0 ? dated : count;
+}
+
 static int apply_piece(struct incident *in, struct err *e)
 {
-	size_t count;
-	int rc = node_past_read(in->o.node, in->fsm, in->o.last_index, in->entries, &count, e);
+	size_t read;
+	int rc = node_past_read(in->o.node, in->fsm, in->o.last_index, in->entries, &read, e);
+	const size_t count = count_dated(in->entries, read);
 	for (size_t i = 0, taken = 0; rc == 0 && i < count && in->phase != COMPLETE; i += taken) {
 		if (in->phase == BEFORE_PERIOD)
 			rc = approach_period(in, in->entries + i, count - i, &taken, e);
@@ -301,7 +364,7 @@ static int apply_piece(struct incident *in, struct err *e)
 		fsm_read_end(&in->before); /* An open reader would keep the file from reusing its pages. */
 		fsm_read_end(&in->after);
 	}
-	for (size_t i = 0; i < count; i++)
+	for (size_t i = 0; i < read; i++)
 		entry_unref(&in->entries[i]);
 	if (rc == 0 && in->response.len + in->event_list.len + in->dead_marks.len > RESPONSE_MAX)
 		return err_set(e, ERR_INVALID, "the period has too many events");

@@ -8,8 +8,10 @@
 #define SERVICE_REPLAY_INCIDENT_H
 
 #include "codec/json.h"
+#include "fsm/fleet.h"
 #include "fsm/fsm.h"
 #include "fsm/members/members.h"
+#include "fsm/partitions/tally.h"
 #include "fsm/settings.h"
 #include "model/entry.h"
 #include "node/node.h"
@@ -56,11 +58,13 @@ struct incident_events {
 	const int64_t *flags;
 	uint32_t command_format;
 	raft_index first_index;
-	struct buf times; /* uint64_t Unix ms of each entry from `first_index` on */
+	struct buf times;    /* uint64_t Unix ms of each entry from `first_index` on */
+	struct buf silences; /* struct tally_absence, of those that the current entry has noticed */
 };
 
 /* events.c: these write the events of one entry. */
 void incident_begin_event(struct incident_events *out, const char *name, uint64_t time_ms);
+void incident_write_unreplayed(struct incident_events *out, uint64_t time_ms, const char *text);
 MUST_CHECK int incident_write_events(struct incident_events *out, const struct incident_change *c, struct fsm *fsm);
 /* Writes the pauses of the policies in this state, as events. */
 void incident_write_pauses(struct incident_events *out, const struct incident_change *c, uint64_t steady_ms);
@@ -71,18 +75,28 @@ bool incident_member_responds(const struct fsm_member *m);
 /* Writes what the view of the starting state cannot express. */
 void incident_write_starting_members(struct incident_events *out, const struct incident_change *c);
 void incident_write_member_events(struct incident_events *out, const struct incident_change *c);
+/* As of the state before the entry. */
+uint64_t incident_last_heartbeat_ms(const struct incident_events *out, const struct incident_change *c, struct str id);
+/* faults.c */
+/* Explains why a partition has just got worse. Returns false if the cause is not a fault of its own. */
+bool incident_write_partition_fault(struct incident_events *out, const struct incident_change *c,
+                                    const struct fsm_topic *t, uint32_t partition);
+void incident_write_outage(struct incident_events *out, uint64_t since_ms, uint64_t until_ms, struct arena *arena);
 
 /* outcome.c: what really happened. */
 struct incident_outcome {
 	struct json_writer dead_marks; /* inside an array */
 	uint64_t leader_changes, copies, shard_moves;
-	uint64_t offline, below_min;       /* partitions, since `counted_ms` */
-	uint64_t offline_ms, below_min_ms; /* summed over the partitions */
-	uint64_t counted_ms;
+	struct tally tally;
+	struct fsm_fleet fleet;
 };
 void incident_count_decisions(struct incident_outcome *o, const struct incident_change *c);
-/* Adds the time up to `time_ms`, from which on `state` holds. */
-MUST_CHECK int incident_count_health(struct incident_outcome *o, const struct incident_state *state, uint64_t time_ms);
+/* Adds the time up to the change. Call it after incident_write_events. The period's start has no state before it. */
+MUST_CHECK int incident_count_health(struct incident_outcome *o, struct incident_events *events,
+                                     const struct incident_change *c);
+/* The log has no entry from the last change until `c`, which has only a time and the state before it. */
+MUST_CHECK int incident_count_outage(struct incident_outcome *o, const struct incident_events *events,
+                                     const struct incident_change *c);
 
 /* Decodes a command into the arena. Returns NULL if that fails. */
 const void *incident_read_command(const struct entry_command *command, struct arena *arena);

@@ -26,7 +26,7 @@ static void write_map(struct json_writer *w, const char *name, struct str json)
 }
 
 /* A lease names the entry that renewed it. A member without one has only the whole seconds of its record. */
-static uint64_t last_heartbeat_ms(const struct incident_events *out, const struct incident_change *c, struct str id)
+uint64_t incident_last_heartbeat_ms(const struct incident_events *out, const struct incident_change *c, struct str id)
 {
 	struct fsm_broker broker;
 	struct member m;
@@ -45,7 +45,9 @@ static uint64_t last_heartbeat_ms(const struct incident_events *out, const struc
 
 static void write_silence(struct incident_events *out, const struct incident_change *c, struct str id)
 {
-	write_event(out, "silence", id, last_heartbeat_ms(out, c, id));
+	const struct tally_absence silence = { id, incident_last_heartbeat_ms(out, c, id) };
+	write_event(out, "silence", id, silence.since_ms);
+	buf_put(&out->silences, &silence, sizeof(silence));
 }
 
 static void write_worker_topics(struct json_writer *w, const struct fsm_member *m)
@@ -103,13 +105,6 @@ static void write_process_events(struct incident_events *out, const struct incid
 	}
 }
 
-static void write_unreplayed(struct incident_events *out, const struct incident_change *c, const char *text)
-{
-	incident_begin_event(out, "other", c->time_ms);
-	json_field_cstr(&out->w, "text", text);
-	json_end_object(&out->w);
-}
-
 /* A replayed broker either works or is silent. Other faults move leaderships too, and so explain a disagreement. */
 static void write_faults(struct incident_events *out, const struct incident_change *c, const struct fsm_member *old,
                          const struct fsm_member *m)
@@ -117,13 +112,13 @@ static void write_faults(struct incident_events *out, const struct incident_chan
 	const enum fsm_fault_cause cause = fsm_member_fault(m).cause;
 	const struct measure *aside = &m->observed.liveness.measures[MEASURE_SET_ASIDE];
 	if (cause && incident_member_responds(m) && cause != fsm_member_fault(old).cause)
-		write_unreplayed(
-		    out, c,
+		incident_write_unreplayed(
+		    out, c->time_ms,
 		    arena_printf(c->arena, STR_FMT " has the fault %s", STR_ARG(m->id), fsm_fault_names[cause]));
 	if (aside->since_ms != old->observed.liveness.measures[MEASURE_SET_ASIDE].since_ms &&
 	    str_is(aside->rule, "slow"))
-		write_unreplayed(
-		    out, c,
+		incident_write_unreplayed(
+		    out, c->time_ms,
 		    arena_printf(c->arena, STR_FMT " is slow: " STR_FMT, STR_ARG(m->id), STR_ARG(aside->reason)));
 }
 

@@ -2,7 +2,6 @@
 #include "service/replay/incident.h"
 
 #include "fsm/changes/changes.h"
-#include "fsm/partitions/redundancy.h"
 #include "fsm/workers/workers.h"
 #include "model/commands.h"
 
@@ -78,13 +77,65 @@ void incident_count_decisions(struct incident_outcome *o, const struct incident_
 	}
 }
 
-int incident_count_health(struct incident_outcome *o, const struct incident_state *state, uint64_t time_ms)
+static struct tally_state describe(const struct incident_outcome *o, const struct incident_state *state,
+                                   const struct buf *absences)
 {
-	o->offline_ms += o->offline * (time_ms - o->counted_ms);
-	o->below_min_ms += o->below_min * (time_ms - o->counted_ms);
-	o->counted_ms = time_ms;
-	const int rc = fsm_health_count(state->txn, state->members, FSM_HEALTH_OFFLINE, &o->offline);
-	if (rc || !fsm_health_is_indexed(state->txn, FSM_HEALTH_BELOW_MIN))
+	return (struct tally_state){ .txn = state->txn,
+		                     .members = state->members,
+		                     .site_tag = str_of(o->fleet.values[FSM_FLEET_SITE_TAG]),
+		                     .absences = (const void *)absences->data,
+		                     .absence_count = absences->len / sizeof(struct tally_absence) };
+}
+
+struct decline {
+	struct incident_events *events;
+	const struct incident_change *change;
+};
+
+static bool on_decline(void *context, const struct fsm_topic *t, uint32_t partition)
+{
+	const struct decline *d = context;
+	return incident_write_partition_fault(d->events, d->change, t, partition);
+}
+
+int incident_count_health(struct incident_outcome *o, struct incident_events *events, const struct incident_change *c)
+{
+	struct decline decline = { events, c };
+	int rc = 0;
+	if (!c->before.txn || incident_has_changed(c, FSM_DOMAIN_SETTINGS) ||
+	    incident_has_changed(c, FSM_DOMAIN_POLICIES))
+		rc = fsm_get_fleet(c->after.txn, STR_LIT(""), c->arena, &o->fleet);
+	if (rc == 0 &&
+	    events->silences.len > 0) { /* Only the state before still has the shards of an expired worker. */
+		const struct tally_state before = describe(o, &c->before, &events->silences);
+		rc = tally_update(&o->tally, &before, c->time_ms);
+		buf_clear(&events->silences);
+	}
+	if (rc)
 		return rc;
-	return fsm_health_count(state->txn, state->members, FSM_HEALTH_BELOW_MIN, &o->below_min);
+	const struct tally_state after = describe(o, &c->after, &events->silences);
+	o->tally.on_decline = on_decline;
+	o->tally.context = &decline;
+	rc = tally_update(&o->tally, &after, c->time_ms);
+	o->tally.on_decline = NULL;
+	o->tally.context = NULL;
+	return rc;
+}
+
+int incident_count_outage(struct incident_outcome *o, const struct incident_events *events,
+                          const struct incident_change *c)
+{
+	struct buf lease_ends = { 0 };
+	FSM_EACH_MEMBER (m, c->before.members) {
+		struct fsm_broker broker;
+		if (fsm_get_broker(c->before.txn, m->id, &broker) != 0 || broker.lease.ms == 0)
+			continue;
+		const struct tally_absence end = { m->id,
+			                           incident_last_heartbeat_ms(events, c, m->id) + broker.lease.ms };
+		buf_put(&lease_ends, &end, sizeof(end));
+	}
+	const struct tally_state state = describe(o, &c->before, &lease_ends);
+	const int rc = tally_add_outage(&o->tally, &state, c->time_ms);
+	buf_fini(&lease_ends);
+	return rc;
 }

@@ -1,0 +1,99 @@
+-- What a replay reports of outages that it cannot repeat, and the limits of a fixture. Each outage lasts at least as
+-- long as its case waits, so only lower bounds are asserted.
+
+local Fleet = require "cluster.fleet"
+local harness = require "cluster.harness"
+local json = require "dkjson"
+local proc = harness.proc
+
+local JOBS = { "jobs" }
+local REPORTING = { reports_states = true }
+local LAYOUT = '--!veena 2\nreturn require("shipped.layout").with{ name = "mine", %s }\n'
+local NO_RULE = "forbids = function() return false end"
+
+local function pass_time(fleet, ms)
+	local end_ms = proc.now_ms() + ms
+	fleet:wait("time has passed", function() return proc.now_ms() >= end_ms end)
+end
+
+local function mark_time(fleet)
+	local since_s = os.time() + 1
+	fleet:wait("the period has begun", function() return os.time() > since_s end)
+	return os.date("!%Y-%m-%dT%H:%M:%SZ", since_s)
+end
+
+local function replay(fleet, options)
+	fleet.sh:ok(("veena simulate --json %s >report.json"):format(options))
+	return (assert(json.decode(harness.read(fleet.c.dir .. "/report.json"))))
+end
+
+local function find_unreplayed(report, pattern)
+	for _, item in ipairs(report.not_replayed) do
+		if item.text:find(pattern) then return item end
+	end
+	error(("no '%s' in %s"):format(pattern, json.encode(report.not_replayed)))
+end
+
+describe("a replay", function()
+	Fleet.case("lists failed shards, and compares the downtime", Fleet.jobs(4), function(fleet)
+		local worker = fleet:add_worker(JOBS, nil, REPORTING)
+		fleet:wait("even", 4)
+		worker:report("running", worker.shards)
+		local since = mark_time(fleet)
+		for _ = 1, 2 do
+			worker:report("failed", worker.shards, "no database")
+			pass_time(fleet, 700)
+			worker:report("running", worker.shards)
+		end
+		local report = replay(fleet, "--since " .. since)
+		find_unreplayed(report, "^jobs/0 failed on " .. worker.id:gsub("%p", "%%%0") .. ": no database %(and 3 more")
+		assert.is_true(report.real.down_s >= 4 * 1.4)
+		assert.equal(0, report.real.down_at_end)
+		assert.equal(0, report.replayed.down_s)
+		assert.is_false(report.agrees)
+	end)
+
+	local jobs = Fleet.jobs(4)
+	jobs.settings = { failover_after_s = 3, member_heartbeat_ms = 500 }
+	Fleet.case("dates a time without a quorum, and counts it from the end of the leases", jobs, function(fleet)
+		local worker = fleet:add_worker(JOBS)
+		fleet:wait("even", 4)
+		local since = mark_time(fleet)
+		worker:beat()
+		worker:kill()
+		fleet.node:kill()
+		pass_time(fleet, 5000)
+		fleet.node:start():wait_ready()
+		local report = replay(fleet, "--since " .. since)
+		local outage = find_unreplayed(report, "no quorum")
+		assert.is_true(find_unreplayed(report, "leader elected").at_s >= outage.at_s + 5)
+		assert.is_true(report.real.offline_s >= 4 * 2)
+		assert.is_true(report.real.down_s <= 4 * report.duration_s)
+	end)
+end)
+
+describe("the fixture of a lost broker", function()
+	local description = { timeouts = false, brokers = 4, topics = { { name = "t", partitions = 8, replicas = 3 } } }
+
+	Fleet.case("passes with the fix, and fails on a revert", description, function(fleet)
+		local sh = fleet.sh
+		fleet:wait("placed")
+		local since = mark_time(fleet)
+		fleet.brokers.b1:stop()
+		pass_time(fleet, 1500)
+		local function write_layout(fields) sh:write("p/layout.lua", LAYOUT:format(fields)) end
+		local write_fixture = ("rm -f p/*_spec.lua && veena policy fixture --since %s p"):format(since)
+		sh:ok("mkdir p && " .. write_fixture, "p has no policy")
+		write_layout(NO_RULE)
+		sh:ok(write_fixture, "would pass this spec too")
+		assert.matches("neither better nor worse", sh:ok(("veena simulate --since %s p"):format(since)))
+
+		write_layout("forbids = function(_, _, m) return m.id == 'b1' end")
+		local report = sh:ok(("veena simulate --since %s p"):format(since), "candidate's layout (copies: 6")
+		assert.matches("better in [^;]*under%-replicated at the end; it is worse in no row", report)
+		assert.not_matches("would pass", sh:ok(write_fixture))
+		sh:ok("veena policy test p", "2 successes")
+		write_layout(NO_RULE)
+		sh:exits(1, "veena policy test p", "under_replicated_at_end is 6, and its limit is 0")
+	end)
+end)

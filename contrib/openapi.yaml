@@ -6606,6 +6606,8 @@ components:
         dead_marks: { type: array, items: { $ref: "#/components/schemas/dead_mark" } }
         down_at_end: { type: integer, format: int64, minimum: 0 }
         down_ms: { type: integer, format: int64, minimum: 0 }
+        draining_at_end: { type: integer, format: int64, minimum: 0 }
+        draining_ms: { type: integer, format: int64, minimum: 0 }
         leader_changes: { type: integer, format: int64, minimum: 0 }
         offline_ms: { type: integer, format: int64, minimum: 0 }
         shard_moves: { type: integer, format: int64, minimum: 0 }
@@ -6626,6 +6628,8 @@ components:
         - under_replicated_at_end
         - unprotected_ms
         - unprotected_at_end
+        - draining_ms
+        - draining_at_end
     replica:
       type: object
       properties:

@@ -230,6 +230,14 @@ describe("the times of a replay", function()
     assert.same({ 0, 12 }, { outcome.under_replicated_at_end, outcome.unprotected_at_end })
   end)
 
+  it("show a drain that a candidate never finishes", function()
+    local drain = in_racks({ { at_s = 5, event = "drain", member = "b1" } }, 605)
+    assert.equal(0, veena.replay({}, drain).draining_at_end)
+    local stuck = veena.replay({}, drain, { settings = { max_moves = 0 } })
+    assert.equal(6, stuck.draining_at_end)
+    assert.near(6 * 600, stuck.draining_s, 1)
+  end)
+
   it("give nothing to a candidate that notices a failure later", function()
     local both = in_racks({ B1_DIES, { at_s = 5, event = "silence", member = "b2" } }, 105)
     local past = veena.replay({}, both)
@@ -269,5 +277,13 @@ describe("the migration to a candidate's layout", function()
       assert.equal(0, outcome.migration and outcome.migration.copies or 0)
       assert.equal(6, outcome.copies)
     end
+  end)
+
+  it("has the replicas that the change moves, also of partitions that a drain moves too", function()
+    local pending = in_racks({}, 600)
+    pending.cluster.members[4].draining = true
+    local outcome = veena.replay(avoiding("b5"), pending, APART)
+    assert.equal(6, outcome.migration.copies)
+    assert.equal(veena.replay({}, pending).copies, outcome.copies)
   end)
 end)

@@ -137,18 +137,28 @@ function replay.simulate(c, call, request)
   return 0
 end
 
----Loads the folder's policies as the spec will.
+---Loads the folder's policies as the spec will. As in a push, each keeps the active parameters that it declares.
 ---@param dir string
----@return table<string, userdata> by kind
-local function load_folder(dir)
+---@param today veena.Fleet
+---@return table<string, userdata> policies by kind
+---@return table<string, table<string, any>> params by kind
+local function load_folder(dir, today)
   local policies = {}
+  local params = {}
   for _, kind in ipairs(replay_events.KINDS) do
     local path = ("%s/%s.lua"):format(dir, kind)
     if files.exists(path) then
-      policies[kind] = simulate.try(spec.policy, path)
+      local active = today.policies[kind] and today.policies[kind].params or {}
+      for name in pairs(spec.params(spec.policy(path))) do
+        if active[name] ~= nil then
+          params[kind] = params[kind] or {}
+          params[kind][name] = active[name]
+        end
+      end
+      policies[kind] = spec.policy(path, params[kind])
     end
   end
-  return policies
+  return policies, params
 end
 
 ---The period may include the push of the fix, so a revert holds the policies of its start.
@@ -172,9 +182,8 @@ function replay.fixture(c, call)
     client.fail(EXIT.USAGE, "policy fixture: --since takes the place of a decision's id, so name only a directory")
   end
   local dir = call.args[1] or "."
-  local wanted = period.read("policy fixture", call.options)
-  local policies = load_folder(dir)
-  local translation = download(c, wanted)
+  local translation, today = download(c, period.read("policy fixture", call.options))
+  local policies, params = simulate.try(load_folder, dir, today)
   local incident = translation.incident
   local name = ("%s/incident_%s_spec.lua"):format(dir, os.date("!%Y%m%d_%H%M%S", translation.start_ms // 1000))
   if files.exists(name) then
@@ -194,7 +203,7 @@ function replay.fixture(c, call)
     warn("a revert to the incident's policies would pass this spec too, because the folder's are not clearly better")
   end
   files.make_directory(dir)
-  files.write(name, fixture.write(translation, replayed, limits))
+  files.write(name, fixture.write(translation, replayed, limits, params))
   print(name)
 end
 

@@ -10,10 +10,12 @@ local figures = {}
 ---@field title? string in the table, if that differs
 ---@field format fun(value: any): string
 ---@field noise? number a difference up to this is chance. A row without it is neither a benefit nor a cost.
+---@field noise_per? string a field that counts the partitions, each of which adds a little to the noise
 ---@field is_optional? boolean the table leaves it out if it is 0 in every column
 ---@field starts_at_notice? boolean a later notice of a failure lowers it
 
 local NOISE_FRACTION = 0.02
+local NOISE_PER_PARTITION_S = 2 -- A replay's clock ticks once a second, at both ends of a condition.
 
 ---@param seconds number
 ---@return string
@@ -35,13 +37,17 @@ figures.ROWS = {
   { field = "down_s", name = "downtime", title = "down from last heartbeat, partition-seconds",
     format = format_seconds, noise = 3 },
   { field = "under_replicated_s", name = "time under-replicated", title = "under-replicated, partition-seconds",
-    format = format_seconds, noise = 3, is_optional = true },
+    format = format_seconds, noise = 3, noise_per = "most_under_replicated", is_optional = true },
   { field = "unprotected_s", name = "time in too few racks", title = "in too few racks, partition-seconds",
-    format = format_seconds, noise = 3, is_optional = true },
+    format = format_seconds, noise = 3, noise_per = "most_unprotected", is_optional = true },
+  { field = "draining_s", name = "time on draining members", title = "on draining members, partition-seconds",
+    format = format_seconds, noise = 3, noise_per = "most_draining", is_optional = true },
   { field = "down_at_end", name = "partitions down at the end", format = tostring, noise = 0 },
   { field = "under_replicated_at_end", name = "partitions under-replicated at the end", format = tostring, noise = 0,
     is_optional = true },
   { field = "unprotected_at_end", name = "partitions in too few racks at the end", format = tostring, noise = 0,
+    is_optional = true },
+  { field = "draining_at_end", name = "partitions not drained at the end", format = tostring, noise = 0,
     is_optional = true },
 }
 
@@ -60,7 +66,9 @@ local function compare_row(row, base, candidate)
   local after = candidate[row.field]
   if not (row.noise and before and after) then
     return nil
-  elseif math.abs(after - before) <= math.max(row.noise, NOISE_FRACTION * before) then
+  end
+  local noise = math.max(row.noise, NOISE_FRACTION * before, NOISE_PER_PARTITION_S * (base[row.noise_per] or 0))
+  if math.abs(after - before) <= noise then
     return nil
   elseif after < before then
     return "better"

@@ -27,6 +27,9 @@ local here = debug.getinfo(1, "S").source:match("^@(.*/)") or ""
 local limits = {
 %s}
 
+-- The values from `veena policy set` that a push of this folder would have kept, by kind.
+local params = %s
+
 local incident = { duration_s = %s }
 
 -- What happened outside the controllers, in seconds since the start.
@@ -57,7 +60,7 @@ local function load_folder()
     local file = io.open(here .. kind .. ".lua")
     if file then
       file:close()
-      policies[kind] = veena.policy(here .. kind .. ".lua")
+      policies[kind] = veena.policy(here .. kind .. ".lua", params[kind])
     end
   end
   return policies
@@ -175,8 +178,9 @@ end
 ---@param translation veena.Translation
 ---@param replayed? veena.ReplayFigures under the policies of that time, unless they fail
 ---@param limits veena.Limit[]
+---@param params table<string, table<string, any>> by kind
 ---@return string spec
-function fixture.write(translation, replayed, limits)
+function fixture.write(translation, replayed, limits, params)
   local incident = translation.incident
   local events = {}
   for i, event in ipairs(incident.events) do
@@ -188,7 +192,8 @@ function fixture.write(translation, replayed, limits)
   end
   local since = period.format_time(translation.start_ms)
   local parts = { HEAD:format(since, period.format_time(translation.end_ms), write_limits(limits),
-    literal(incident.duration_s, spec.null), table.concat(events), literal(translation.real, spec.null, "", 13),
+    literal(params, spec.null, "", 15), literal(incident.duration_s, spec.null), table.concat(events),
+    literal(translation.real, spec.null, "", 13),
     literal(translation.assumptions, spec.null, "", 23), literal(other_times, spec.null, "", 29)) }
   for _, data in ipairs(DATA) do
     if next(incident[data.field] or {}) then

@@ -33,6 +33,12 @@ function Groups.new(history)
   return self
 end
 
+---@param name string
+---@return boolean
+function Groups:has_topic(name)
+  return self.group_of[name] ~= nil
+end
+
 ---@param event table
 ---@param group integer
 ---@return table

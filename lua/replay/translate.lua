@@ -110,13 +110,27 @@ local function merge_partition_faults(events)
   return merged
 end
 
+---@param groups veena.ReplayGroups before any event
+---@param history table
+---@return table[] not_replayed
+local function list_topics_without_workers(groups, history)
+  local items = {}
+  for _, topic in ipairs(history.stateless_topics) do
+    if not groups:has_topic(topic.name) then
+      table.insert(items,
+        { at_s = 0, text = ("%s has no worker, so its shards count only once it gets one"):format(topic.name) })
+    end
+  end
+  return items
+end
+
 ---@param history table
 ---@param groups veena.ReplayGroups
 ---@param load veena.TodaysLoad
 ---@return veena.IncidentEvent[] events, table[] not_replayed
 local function translate_events(history, groups, load)
   local events = {}
-  local not_replayed = {}
+  local not_replayed = list_topics_without_workers(groups, history)
   for _, event in ipairs(merge_partition_faults(history.events)) do
     event.at_s = to_offset_s(history, event.time_ms)
     event.time_ms = nil
@@ -165,6 +179,30 @@ local function clear_transient_faults(view)
     clear_transient_fault(assignment)
     for _, replica in ipairs(assignment.replicas or {}) do
       clear_transient_fault(replica)
+    end
+  end
+end
+
+---The test kit takes a member for silent if its last heartbeat is older than the timeouts, and a candidate may have
+---other timeouts. So only the events say who is silent, and a broker between two heartbeats gets a fresh one.
+---@param history table changed in place
+local function mark_silent_members(history)
+  local is_silent = {}
+  for _, event in ipairs(history.events) do
+    if event.event == "silence" and event.time_ms <= history.start_ms then
+      is_silent[event.member] = true
+    end
+  end
+  for _, view in ipairs{ history.view, table.unpack(history.worker_groups) } do
+    for _, member in ipairs(view.members) do
+      if member.status == "alive" and not is_silent[member.id] then
+        if member.fault == "down" then
+          table.insert(history.events, 1, { event = "silence", member = member.id, time_ms = history.start_ms })
+        else
+          member.silent_s = 0
+          member.last_heartbeat = history.start_ms // 1000
+        end
+      end
     end
   end
 end
@@ -222,6 +260,8 @@ local function list_assumptions(incident, load)
   }
   if incident.worker_groups[1] then
     table.insert(assumptions, "A shard starts and stops at once, and never fails.")
+    table.insert(assumptions, "A worker that expired had crashed. If it had only paused, a longer failover_after_s"
+      .. " could have kept its shards in place, which the replay does not show.")
   end
   for _, member in ipairs(incident.cluster.members) do
     if member.beside then
@@ -244,6 +284,7 @@ end
 return function(history, today, brokers)
   local load = Load.new(today.state, today.worker_groups)
   local groups = Groups.new(history)
+  mark_silent_members(history)
   clear_transient_faults(history.view)
   local events, not_replayed = translate_events(history, groups, load)
   local policies = {}

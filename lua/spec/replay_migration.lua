@@ -1,7 +1,7 @@
 -- Take the one-time migration to a candidate's layout out of a replay, by starting from its result.
 --
 -- The cluster first comes to rest under the old layout, so that the drains and repairs that were pending do not count
--- as part of the change. Their partitions stay where they were, and the replay itself moves them.
+-- as part of the change. Their replicas stay where they were, and the replay itself moves them.
 
 local controller = require "veena.spec.controller"
 local leader = require "veena.spec.leader"
@@ -74,22 +74,73 @@ local function find_departing(cluster)
   return is_departing
 end
 
----@param old string[]
----@param new string[]
----@param is_departing table<string, true>
----@return boolean
-local function is_repair(old, new, is_departing)
-  for _, id in ipairs(old) do
-    if is_departing[id] then
-      return true
+---@param ids string[]
+---@return table<string, integer> positions
+local function index_ids(ids)
+  local positions = {}
+  for i, id in ipairs(ids) do
+    positions[id] = i
+  end
+  return positions
+end
+
+---@param ids string[]
+---@param others string[]
+---@return string[] the ids that are not among the others
+local function subtract(ids, others)
+  local is_other = index_ids(others)
+  local rest = {}
+  for _, id in ipairs(ids) do
+    if not is_other[id] then
+      table.insert(rest, id)
     end
   end
-  return #old ~= #new
+  return rest
+end
+
+---Removes the arrival that replaces the member: one in its site, or else the first.
+---@param cluster table
+---@param arrivals string[]
+---@param id string
+---@return string?
+local function take_successor(cluster, arrivals, id)
+  for i, arrival in ipairs(arrivals) do
+    if cluster:member(arrival).site == cluster:member(id).site then
+      return table.remove(arrivals, i)
+    end
+  end
+  return table.remove(arrivals, 1)
 end
 
 ---@class veena.Relocation
 ---@field old string[] the owner, and then the other members
----@field new string[]
+---@field new string[] the member that takes the place of each of those
+---@field owner string
+
+---Returns the part of the change that the partition can make at the start: the moves of replicas that nothing else
+---would have moved.
+---@param start table cluster
+---@param is_departing table<string, true>
+---@param old string[] the holders at the start
+---@param at_rest string[] under the old layout
+---@param changed string[] under the new one
+---@return veena.Relocation
+local function find_relocation(start, is_departing, old, at_rest, changed)
+  local position = index_ids(old)
+  local arrivals = subtract(changed, at_rest)
+  local new = table.move(old, 1, #old, 1, {})
+  for _, id in ipairs(subtract(at_rest, changed)) do
+    local successor = take_successor(start, arrivals, id)
+    if successor and position[id] and not position[successor] and not is_departing[id] then
+      new[position[id]] = successor
+    end
+  end
+  local owner = new[1]
+  if old[1] == at_rest[1] and not is_departing[old[1]] and index_ids(new)[changed[1]] then
+    owner = changed[1]
+  end
+  return { old = old, new = new, owner = owner }
+end
 
 ---The old layout runs a second time, so that whatever any policy would do with more time is not taken for the change.
 ---@param start table cluster
@@ -112,12 +163,10 @@ local function find_relocations(start, change)
   local relocations = {}
   for topic, partitions in pairs(read_holders(start)) do
     for i, holders in ipairs(partitions) do
-      local was_settled = holders == at_rest[topic][i] and holders == without_change[topic][i]
-      if was_settled and holders ~= with_change[topic][i] then
-        local relocation = { old = split_ids(holders), new = split_ids(with_change[topic][i]) }
-        if not is_repair(relocation.old, relocation.new, is_departing) then
-          relocations[("%s/%d"):format(topic, i - 1)] = relocation
-        end
+      local rest = at_rest[topic][i]
+      if holders ~= "" and rest == without_change[topic][i] and rest ~= with_change[topic][i] then
+        relocations[("%s/%d"):format(topic, i - 1)] =
+          find_relocation(start, is_departing, split_ids(holders), split_ids(rest), split_ids(with_change[topic][i]))
       end
     end
   end
@@ -128,19 +177,12 @@ end
 ---@param relocation veena.Relocation
 ---@param bytes? number
 local function count_copies(total, relocation, bytes)
-  local had_replica = {}
-  for _, id in ipairs(relocation.old) do
-    had_replica[id] = true
+  local copies = #subtract(relocation.new, relocation.old)
+  total.copies = total.copies + copies
+  if bytes and copies > 0 then
+    total.bytes = (total.bytes or 0) + copies * bytes
   end
-  for _, id in ipairs(relocation.new) do
-    if not had_replica[id] then
-      total.copies = total.copies + 1
-      if bytes then
-        total.bytes = (total.bytes or 0) + bytes
-      end
-    end
-  end
-  if relocation.new[2] and relocation.new[1] ~= relocation.old[1] then
+  if relocation.new[2] and relocation.owner ~= relocation.old[1] then
     total.leader_changes = total.leader_changes + 1
   end
 end
@@ -160,6 +202,37 @@ local function resize_disks(members, added_bytes)
   return resized
 end
 
+---Returns nil if the partition is being copied, or if its new leader is not in sync.
+---@param a table an assignment as a description has it
+---@param relocation veena.Relocation
+---@return table? assignment
+local function relocate_partition(a, relocation)
+  local position = index_ids(relocation.old)
+  local replicas = {}
+  for _, given in ipairs(a.replicas or {}) do
+    local replica = given
+    if type(given) == "string" then
+      replica = { id = given }
+    end
+    local id = relocation.new[position[replica.id]]
+    if replica.coming or replica.id == relocation.owner and replica.in_sync == false then
+      return nil
+    elseif id ~= replica.id then
+      replica = { id = id }
+    end
+    if id == relocation.owner then
+      table.insert(replicas, 1, replica)
+    else
+      table.insert(replicas, replica)
+    end
+  end
+  if a.target_id or not a.owner_id or a.owner_id == "" then
+    return nil
+  end
+  return { topic = a.topic, partition = a.partition, stats = a.stats, owner_id = relocation.owner,
+    replicas = a.replicas and replicas }
+end
+
 ---@param description table
 ---@param relocations table<string, veena.Relocation>
 ---@param total veena.Migration
@@ -170,11 +243,10 @@ local function relocate(description, relocations, total, has_workers)
   local assignments = {}
   for i, a in ipairs(description.assignments) do
     local relocation = relocations[("%s/%d"):format(a.topic, a.partition)]
-    assignments[i] = a
-    if relocation then
+    local has_change = relocation and (relocation.owner ~= a.owner_id or subtract(relocation.new, relocation.old)[1])
+    assignments[i] = has_change and relocate_partition(a, relocation) or a
+    if assignments[i] ~= a then
       local bytes = a.stats and a.stats.bytes
-      assignments[i] = { topic = a.topic, partition = a.partition, stats = a.stats, owner_id = relocation.new[1],
-        replicas = a.replicas and relocation.new }
       for position, id in ipairs(relocation.new) do
         local old_id = relocation.old[position]
         added_bytes[id] = (added_bytes[id] or 0) + (bytes or 0)

@@ -13,10 +13,12 @@ local controller = require "veena.spec.controller"
 ---@field down_s number in either of those conditions, from the last heartbeat of the member that has failed
 ---@field under_replicated_s number
 ---@field unprotected_s number in fewer racks than the fleet allows
+---@field draining_s number
+---@field draining_at_end integer
 ---@field down_at_end integer
 ---@field under_replicated_at_end integer
 ---@field unprotected_at_end integer
----@field most_down? integer at one time; only in a replay
+---@field most_down? integer at one time; only in a replay, which has such a field for each of those four times
 ---@field migration? veena.Migration
 ---@field skipped? { at_s: number, event: string, subject: string?, reason: string }[] events that could not be applied
 

@@ -336,11 +336,17 @@ local KIT = [[
 ---@field under_replicated_s number
 ---Seconds that their in-sync replicas were in fewer sites than `replicas` and the fleet allow
 ---@field unprotected_s number
----Partitions and shards that are down at the end; `under_replicated_at_end` and `unprotected_at_end` are alike
+---Seconds that partitions and shards were on a draining member
+---@field draining_s number
+---Partitions and shards that are down at the end. Each of the last four times has such a field, and one for its peak.
 ---@field down_at_end integer
 ---@field under_replicated_at_end integer
 ---@field unprotected_at_end integer
+---@field draining_at_end integer
 ---@field most_down? integer
+---@field most_under_replicated? integer
+---@field most_unprotected? integer
+---@field most_draining? integer
 ---With the option `separates_migration`: the moves to a changed layout, which the other fields then leave out
 ---@field migration? { copies: integer, bytes: number?, leader_changes: integer, shard_moves: integer }
 ---Events that have become impossible under these policies

@@ -129,7 +129,6 @@ int spec_read_tally(lua_State *L)
 {
 	const struct tally *tally = luaL_checkudata(L, 1, TALLY_TYPE);
 	lua_newtable(L);
-	lua_set_integer(L, "most_down", (lua_Integer)tally->most_down);
 	for (enum tally_condition c = 0; c < TALLY_COUNT; c++) {
 		lua_pushfstring(L, "%s_s", tally_names[c]);
 		lua_pushnumber(L, (lua_Number)tally->total_ms[c] / 1000);
@@ -138,6 +137,9 @@ int spec_read_tally(lua_State *L)
 			continue;
 		lua_pushfstring(L, "%s_at_end", tally_names[c]);
 		lua_pushinteger(L, (lua_Integer)tally->partitions[c]);
+		lua_rawset(L, -3);
+		lua_pushfstring(L, "most_%s", tally_names[c]);
+		lua_pushinteger(L, (lua_Integer)tally->most[c]);
 		lua_rawset(L, -3);
 	}
 	return 1;

@@ -10,16 +10,16 @@
 #include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 
-#define DECLINE_REPEAT_MS 3600000
+#define REPORT_REPEAT_MS 3600000
 
-const char *const tally_names[TALLY_COUNT] = { "offline", "below_min_in_sync", "down", "under_replicated",
-	                                       "unprotected" };
+const char *const tally_names[TALLY_COUNT] = { "offline",          "below_min_in_sync", "down",
+	                                       "under_replicated", "unprotected",       "draining" };
 
 struct tally_partition {
 	bool is_in[TALLY_COUNT];
 	uint64_t began_ms[TALLY_COUNT];
 	uint64_t ended_ms[TALLY_COUNT]; /* Nothing is backdated beyond this, so that no time counts twice. */
-	uint64_t declined_ms;
+	uint64_t reported_ms;
 };
 
 struct tally_topic {
@@ -86,6 +86,12 @@ static bool awaits_worker(struct store_txn *txn, const struct fsm_topic *t, uint
 	return o->owner.len == 0 || (run.state == SHARD_STARTING && !run.is_planned);
 }
 
+/* A worker that is stopping hands its shards over, but no operator has drained it. */
+static bool is_draining(const struct fsm_member *m)
+{
+	return m && m->draining && !m->worker.is_leaving;
+}
+
 static void examine_replicas(const struct update *u, const struct fsm_replicas *set, const struct topic_extra *options,
                              struct finding *f)
 {
@@ -95,6 +101,7 @@ static void examine_replicas(const struct update *u, const struct fsm_replicas *
 	int64_t working = 0;
 	for (const struct fsm_replica *r = set->items; r < set->items + set->count; r++) {
 		const struct fsm_member *m = fsm_members_find(members, r->id);
+		f->is_in[TALLY_DRAINING] |= is_draining(m);
 		if (note_absence(u, r->id, f) || !r->in_sync || fsm_member_fault(m).cause)
 			continue;
 		working++;
@@ -118,6 +125,7 @@ static int examine(const struct update *u, const struct fsm_topic *t, const stru
 	f->is_in[TALLY_OFFLINE] =
 	    fsm_is_offline(s->txn, s->members, t, p) || (t->stateless && awaits_worker(s->txn, t, p, &o));
 	f->is_in[TALLY_DOWN] = note_absence(u, o.owner, f) || f->is_in[TALLY_OFFLINE];
+	f->is_in[TALLY_DRAINING] = is_draining(fsm_members_find_any(s->members, o.owner));
 	if (!t->replicated)
 		return 0;
 	const int rc = fsm_get_replicas_of(s->txn, t, p, &set);
@@ -126,27 +134,27 @@ static int examine(const struct update *u, const struct fsm_topic *t, const stru
 	return rc;
 }
 
-/* Returns true if the partition has entered a condition. */
+/* Returns true if the partition has entered or left a condition. */
 static bool record(struct tally *t, struct tally_partition *p, const struct finding *f)
 {
-	bool has_declined = false;
+	bool has_changed = false;
 	for (enum tally_condition c = 0; c < TALLY_COUNT; c++) {
 		if (f->is_in[c] && !p->is_in[c]) {
 			t->partitions[c]++;
 			p->began_ms[c] = t->time_ms;
-			has_declined = true;
 		} else if (!f->is_in[c] && p->is_in[c]) {
 			t->partitions[c]--;
 			p->ended_ms[c] = t->time_ms;
 		}
+		has_changed |= p->is_in[c] != f->is_in[c];
 		p->is_in[c] = f->is_in[c];
 		const uint64_t began_ms = MAX(f->since_ms, p->ended_ms[c]);
-		if (c >= TALLY_DOWN && p->is_in[c] && began_ms < p->began_ms[c]) {
+		if (c >= TALLY_DOWN && c <= TALLY_UNPROTECTED && p->is_in[c] && began_ms < p->began_ms[c]) {
 			t->total_ms[c] += p->began_ms[c] - began_ms;
 			p->began_ms[c] = began_ms;
 		}
 	}
-	return has_declined;
+	return has_changed;
 }
 
 /* ---- Topics ---- */
@@ -179,12 +187,11 @@ static bool has_worker(const struct fsm_members *members, struct str topic)
 	return false;
 }
 
-static void report_decline(struct tally *t, const struct fsm_topic *topic, uint32_t partition,
-                           struct tally_partition *p)
+static void report_change(struct tally *t, const struct fsm_topic *topic, uint32_t partition, struct tally_partition *p)
 {
-	const bool is_due = p->declined_ms == 0 || t->time_ms - p->declined_ms >= DECLINE_REPEAT_MS;
-	if (t->on_decline && is_due && t->on_decline(t->context, topic, partition))
-		p->declined_ms = t->time_ms;
+	const bool is_due = p->reported_ms == 0 || t->time_ms - p->reported_ms >= REPORT_REPEAT_MS;
+	if (t->on_change && is_due && t->on_change(t->context, topic, partition))
+		p->reported_ms = t->time_ms;
 }
 
 static int update_topic(struct update *u, struct tally_topic *topic, const struct fsm_topic *t)
@@ -204,7 +211,7 @@ static int update_topic(struct update *u, struct tally_topic *topic, const struc
 		struct finding f;
 		rc = examine(u, t, &options, p, &f);
 		if (rc == 0 && record(u->tally, &topic->partitions[p], &f))
-			report_decline(u->tally, t, p, &topic->partitions[p]);
+			report_change(u->tally, t, p, &topic->partitions[p]);
 	}
 	return rc;
 }
@@ -253,7 +260,7 @@ static void read_brokers(struct update *u)
 		u->sites[i] = site.p ? fsm_hash(site) : ~fsm_hash(m->id);
 		if (site.p && m->offers && !m->draining)
 			u->site_count = add_distinct(offered, u->site_count, u->sites[i]);
-		const uint64_t health = mix(fsm_member_fault(m).cause, m->observed.version);
+		const uint64_t health = mix(mix(fsm_member_fault(m).cause, m->observed.version), m->draining);
 		u->brokers_key =
 		    mix(mix(u->brokers_key, u->sites[i]), mix(health, find_absence(u->state, m->id) != NULL));
 	}
@@ -296,7 +303,8 @@ int tally_update(struct tally *t, const struct tally_state *state, uint64_t time
 	t->state_key = state_key;
 	read_brokers(&u);
 	rc = update_topics(&u);
-	t->most_down = MAX(t->most_down, t->partitions[TALLY_DOWN]);
+	for (enum tally_condition c = 0; c < TALLY_COUNT; c++)
+		t->most[c] = MAX(t->most[c], t->partitions[c]);
 	arena_fini(&u.arena);
 	return rc;
 }

@@ -14,10 +14,11 @@ enum tally_condition {
 	/* These two begin when the cluster notices a failure. */
 	TALLY_OFFLINE,   /* as in health, or it is a shard that waits for a worker or for an unplanned start */
 	TALLY_BELOW_MIN, /* as in health */
-	/* The others treat a replica as lost from its member's last heartbeat, so a late notice gains nothing. */
+	/* The next three treat a replica as lost from its member's last heartbeat, so a late notice gains nothing. */
 	TALLY_DOWN,             /* in either of the above */
 	TALLY_UNDER_REPLICATED, /* fewer replicas are in sync than its topic wants */
 	TALLY_UNPROTECTED,      /* they are in fewer sites than its topic's replicas and the fleet allow */
+	TALLY_DRAINING,         /* a draining member still holds it */
 	TALLY_COUNT,
 };
 extern const char *const tally_names[TALLY_COUNT];
@@ -40,11 +41,11 @@ struct tally_state {
 struct tally {
 	uint64_t partitions[TALLY_COUNT]; /* now */
 	uint64_t total_ms[TALLY_COUNT];   /* summed over the partitions */
-	uint64_t most_down;               /* at one time */
+	uint64_t most[TALLY_COUNT];       /* partitions at one time */
 	uint64_t time_ms;
-	/* Optional. It is called when a partition gets worse, unless it has returned true for that one in the last
-	 * hour. */
-	bool (*on_decline)(void *context, const struct fsm_topic *t, uint32_t partition);
+	/* Optional. It is called when a partition's conditions change, unless it has returned true for that partition
+	 * in the last hour. */
+	bool (*on_change)(void *context, const struct fsm_topic *t, uint32_t partition);
 	void *context;
 
 	struct buf topics; /* struct tally_topic, by name */

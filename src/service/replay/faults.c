@@ -4,10 +4,23 @@
 #include <inttypes.h>
 
 #include "fsm/serving/serving.h"
+#include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 
+#define SLOW_START_MS 3000
+
+enum fault_kind { FAULT_FAILURE, FAULT_LAG, FAULT_RESTART, FAULT_SLOW_START };
+static const struct {
+	const char *name, *words;
+} kinds[] = {
+	[FAULT_FAILURE] = { "failure", "failed" },
+	[FAULT_LAG] = { "lag", "fell out of sync" },
+	[FAULT_RESTART] = { "restart", "restarted" },
+	[FAULT_SLOW_START] = { "slow_start", "started slowly" },
+};
+
 struct fault {
-	const char *kind; /* "failure" or "lag" */
+	enum fault_kind kind;
 	struct str member, reason;
 };
 
@@ -18,7 +31,7 @@ static bool find_release_error(const struct incident_change *c, struct str topic
 	if (!fsm_get_shard_fault(c->after.txn, topic, partition, 0, &now) ||
 	    (fsm_get_shard_fault(c->before.txn, topic, partition, 0, &earlier) && earlier.steady_ms == now.steady_ms))
 		return false;
-	*out = (struct fault){ "failure", now.worker, now.reason };
+	*out = (struct fault){ FAULT_FAILURE, now.worker, now.reason };
 	return true;
 }
 
@@ -30,7 +43,7 @@ static bool find_leader_fault(const struct incident_state *s, const struct fsm_t
 	if (fsm_member_fault(fsm_members_find_any(s->members, o.owner)).cause)
 		return false;
 	const struct fsm_fault fault = fsm_leader_fault(s->txn, s->members, o.owner, t->name, p);
-	*out = (struct fault){ "failure", o.owner, fault.reason };
+	*out = (struct fault){ FAULT_FAILURE, o.owner, fault.reason };
 	return fault.cause != FSM_FAULT_NONE && fault.cause != FSM_FAULT_STARTING;
 }
 
@@ -48,32 +61,60 @@ static bool find_follower_fault(const struct incident_change *c, struct str topi
 		if (r->in_sync || !old || !old->in_sync || fsm_member_fault(m).cause)
 			continue;
 		const struct fsm_fault fault = fsm_replica_fault(c->after.txn, m, topic, p);
-		*out = (struct fault){ fault.cause ? "failure" : "lag", r->id, fault.reason };
+		*out = (struct fault){ fault.cause ? FAULT_FAILURE : FAULT_LAG, r->id, fault.reason };
 		return true;
 	}
 	return false;
+}
+
+/* A replayed shard starts at once, and never loses its lease to a pause. */
+static bool find_start(const struct incident_change *c, struct str topic, uint32_t p, struct fault *out)
+{
+	const struct str owner = fsm_shard_owner(c->after.txn, topic, p).owner;
+	const struct fsm_run before = fsm_get_run(c->before.txn, topic, p), after = fsm_get_run(c->after.txn, topic, p);
+	uint64_t offset_ms;
+	if (owner.len == 0 || !str_eq(owner, fsm_shard_owner(c->before.txn, topic, p).owner))
+		return false;
+	if (before.state == SHARD_RUNNING && after.state == SHARD_STARTING) {
+		*out = (struct fault){ FAULT_RESTART, owner, STR_LIT("") };
+		return true;
+	}
+	if (before.state != SHARD_STARTING || after.state != SHARD_RUNNING ||
+	    fsm_get_clock_offset(c->after.txn, &offset_ms) != 0 ||
+	    c->time_ms - offset_ms <= before.started_ms + SLOW_START_MS)
+		return false;
+	const uint64_t seconds = (c->time_ms - offset_ms - before.started_ms) / 1000;
+	*out =
+	    (struct fault){ FAULT_SLOW_START, owner, str_of(arena_printf(c->arena, "it took %" PRIu64 " s", seconds)) };
+	return true;
+}
+
+static bool find_fault(const struct incident_change *c, const struct fsm_topic *t, uint32_t p, struct fault *out)
+{
+	if (find_leader_fault(&c->after, t, p, out))
+		return true;
+	if (!c->before.txn) /* It is the period's start. */
+		return false;
+	if (t->stateless)
+		return find_release_error(c, t->name, p, out) || find_start(c, t->name, p, out);
+	return find_follower_fault(c, t->name, p, out);
 }
 
 bool incident_write_partition_fault(struct incident_events *out, const struct incident_change *c,
                                     const struct fsm_topic *t, uint32_t partition)
 {
 	struct fault f;
-	bool is_found = find_leader_fault(&c->after, t, partition, &f);
-	if (!is_found && c->before.txn && t->stateless)
-		is_found = find_release_error(c, t->name, partition, &f);
-	else if (!is_found && c->before.txn)
-		is_found = find_follower_fault(c, t->name, partition, &f);
-	if (!is_found)
+	if (!find_fault(c, t, partition, &f))
 		return false;
-	const char *what = str_is(str_of(f.kind), "lag") ? "fell out of sync" : "failed";
 	incident_begin_event(out, "other", c->time_ms);
-	json_field_cstr(&out->w, "name", f.kind);
+	json_field_cstr(&out->w, "name", kinds[f.kind].name);
 	json_field_str(&out->w, "member", f.member);
 	json_field_cstr(&out->w, "text",
 	                arena_printf(c->arena, STR_FMT "/%u %s on " STR_FMT "%s" STR_FMT, STR_ARG(t->name), partition,
-	                             what, STR_ARG(f.member), f.reason.len ? ": " : "", STR_ARG(f.reason)));
+	                             kinds[f.kind].words, STR_ARG(f.member), f.reason.len ? ": " : "",
+	                             STR_ARG(f.reason)));
 	json_end_object(&out->w);
-	return true;
+	return f.kind == FAULT_FAILURE || f.kind == FAULT_LAG;
 }
 
 void incident_write_outage(struct incident_events *out, uint64_t since_ms, uint64_t until_ms, struct arena *arena)

@@ -78,7 +78,8 @@ void incident_write_member_events(struct incident_events *out, const struct inci
 /* As of the state before the entry. */
 uint64_t incident_last_heartbeat_ms(const struct incident_events *out, const struct incident_change *c, struct str id);
 /* faults.c */
-/* Explains why a partition has just got worse. Returns false if the cause is not a fault of its own. */
+/* Call it when a partition's conditions have changed. Returns true if it has written a fault that is likely to repeat.
+ */
 bool incident_write_partition_fault(struct incident_events *out, const struct incident_change *c,
                                     const struct fsm_topic *t, uint32_t partition);
 void incident_write_outage(struct incident_events *out, uint64_t since_ms, uint64_t until_ms, struct arena *arena);

@@ -87,20 +87,20 @@ static struct tally_state describe(const struct incident_outcome *o, const struc
 		                     .absence_count = absences->len / sizeof(struct tally_absence) };
 }
 
-struct decline {
+struct listener {
 	struct incident_events *events;
 	const struct incident_change *change;
 };
 
-static bool on_decline(void *context, const struct fsm_topic *t, uint32_t partition)
+static bool on_change(void *context, const struct fsm_topic *t, uint32_t partition)
 {
-	const struct decline *d = context;
-	return incident_write_partition_fault(d->events, d->change, t, partition);
+	const struct listener *l = context;
+	return incident_write_partition_fault(l->events, l->change, t, partition);
 }
 
 int incident_count_health(struct incident_outcome *o, struct incident_events *events, const struct incident_change *c)
 {
-	struct decline decline = { events, c };
+	struct listener listener = { events, c };
 	int rc = 0;
 	if (!c->before.txn || incident_has_changed(c, FSM_DOMAIN_SETTINGS) ||
 	    incident_has_changed(c, FSM_DOMAIN_POLICIES))
@@ -114,10 +114,10 @@ int incident_count_health(struct incident_outcome *o, struct incident_events *ev
 	if (rc)
 		return rc;
 	const struct tally_state after = describe(o, &c->after, &events->silences);
-	o->tally.on_decline = on_decline;
-	o->tally.context = &decline;
+	o->tally.on_change = on_change;
+	o->tally.context = &listener;
 	rc = tally_update(&o->tally, &after, c->time_ms);
-	o->tally.on_decline = NULL;
+	o->tally.on_change = NULL;
 	o->tally.context = NULL;
 	return rc;
 }

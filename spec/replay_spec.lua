@@ -238,6 +238,20 @@ describe("the times of a replay", function()
     assert.near(6 * 600, stuck.draining_s, 1)
   end)
 
+  it("count racks by the incident's site_tag, whatever the candidate's is", function()
+    local outcome = veena.replay({}, in_racks({ B1_DIES }, 105), { settings = { site_tag = "racks" } })
+    assert.near(6 * 100, outcome.unprotected_s, 1)
+  end)
+
+  it("go on from a silence that began before the period", function()
+    local late = in_racks({ { at_s = 0, event = "silence", member = "b1" } }, 60)
+    late.cluster.now = 1e9
+    late.cluster.members[1].last_heartbeat = 1000000000 - 6
+    local outcome = veena.replay({}, late)
+    assert.near(30 - 6, outcome.dead_marks[1].at_s, 1)
+    assert.near(2 * 4, outcome.down_s, 2)
+  end)
+
   it("give nothing to a candidate that notices a failure later", function()
     local both = in_racks({ B1_DIES, { at_s = 5, event = "silence", member = "b2" } }, 105)
     local past = veena.replay({}, both)

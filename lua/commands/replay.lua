@@ -97,6 +97,26 @@ local function describe_uncounted_silence(settings)
   end
 end
 
+---@param request veena.CandidateRequest
+---@param settings table<string, any> of the candidate
+---@param incident veena.Incident
+---@param assumptions string[] receives those that a changed layout needs
+local function describe_layout_change(request, settings, incident, assumptions)
+  if settings.site_tag and settings.site_tag ~= incident.cluster.settings.site_tag then
+    table.insert(assumptions, "Every column counts racks by the site_tag of that time, and not by the candidate's.")
+  end
+  if not (request.candidates.layout or request.overrides.layout or settings.site_tag) then
+    return
+  end
+  for _, member in ipairs(incident.cluster.members) do
+    if member.status ~= "alive" then
+      table.insert(assumptions, "A member was down at the start, so the table may include a part of the migration to"
+        .. " the candidate's layout. An earlier --since separates it.")
+      return
+    end
+  end
+end
+
 ---@param c table
 ---@param call table
 ---@param request veena.CandidateRequest
@@ -115,6 +135,7 @@ function replay.simulate(c, call, request)
     table.insert(translation.assumptions, "No policy was given, so the candidate is today's active policies.")
   end
   translation.assumptions[#translation.assumptions + 1] = describe_overridden(held, incident)
+  describe_layout_change(request, held.settings, incident, translation.assumptions)
   local uncounted_silence = describe_uncounted_silence(held.settings)
   if uncounted_silence then
     table.insert(translation.assumptions, 1, uncounted_silence)

@@ -186,22 +186,35 @@ end
 ---The test kit takes a member for silent if its last heartbeat is older than the timeouts, and a candidate may have
 ---other timeouts. So only the events say who is silent, and a broker between two heartbeats gets a fresh one.
 ---@param history table changed in place
-local function mark_silent_members(history)
+local function refresh_heartbeats(history)
   local is_silent = {}
   for _, event in ipairs(history.events) do
     if event.event == "silence" and event.time_ms <= history.start_ms then
       is_silent[event.member] = true
     end
   end
+  local noticed_s = math.huge
+  if not history.outcome.down_ms then -- A server of 0.7.0 has no event for a silence that it had already noticed.
+    noticed_s = history.view.settings.failover_after_s
+  end
   for _, view in ipairs{ history.view, table.unpack(history.worker_groups) } do
     for _, member in ipairs(view.members) do
-      if member.status == "alive" and not is_silent[member.id] then
-        if member.fault == "down" then
-          table.insert(history.events, 1, { event = "silence", member = member.id, time_ms = history.start_ms })
-        else
-          member.silent_s = 0
-          member.last_heartbeat = history.start_ms // 1000
-        end
+      if member.status == "alive" and not is_silent[member.id] and (member.silent_s or 0) < noticed_s then
+        member.silent_s = 0
+        member.last_heartbeat = history.start_ms // 1000
+      end
+    end
+  end
+end
+
+---A view shows a worker in maintenance as draining and not placeable, and the test kit would keep it so afterwards.
+---@param groups table[] descriptions, changed in place
+local function clear_maintenance_drains(groups)
+  for _, view in ipairs(groups) do
+    for _, member in ipairs(view.members) do
+      if member.maintenance then
+        member.draining = nil
+        member.placeable = nil
       end
     end
   end
@@ -284,7 +297,8 @@ end
 return function(history, today, brokers)
   local load = Load.new(today.state, today.worker_groups)
   local groups = Groups.new(history)
-  mark_silent_members(history)
+  refresh_heartbeats(history)
+  clear_maintenance_drains(history.worker_groups)
   clear_transient_faults(history.view)
   local events, not_replayed = translate_events(history, groups, load)
   local policies = {}

@@ -107,11 +107,12 @@ end
 
 ---Returns the members that are down or have been silent for long enough to be noticed.
 ---@param c table cluster
+---@param is_silent? table<string, true> further ones
 ---@return string[] ids
-function leader.list_silent(c)
+function leader.list_silent(c, is_silent)
   local ids, limit_s = {}, math.min(c:setting("failover_after_s"), c:setting("dead_after_s"))
   for _, m in ipairs(c:members()) do
-    if m.status ~= "alive" or m.silent_s >= limit_s then
+    if m.status ~= "alive" or m.silent_s >= limit_s or is_silent and is_silent[m.id] then
       table.insert(ids, m.id)
     end
   end
@@ -140,9 +141,10 @@ end
 ---@param policies? table<string, userdata> by kind
 ---@param c table cluster
 ---@param progress? fun(changes: integer)
+---@param is_silent? table<string, true> members whose silence has not been noticed yet
 ---@return veena.Run
-function leader.start(policies, c, progress)
-  local silent, slow = leader.list_silent(c), {}
+function leader.start(policies, c, progress, is_silent)
+  local silent, slow = leader.list_silent(c, is_silent), {}
   for id, evidence in pairs(c:evidence()) do
     slow[id] = evidence.slow and evidence.slow.wait_s
   end

@@ -27,15 +27,17 @@ local controller = require "veena.spec.controller"
 ---@field package run veena.Run the one that is being watched
 ---@field package start_s number when that run began
 ---@field package has_workers boolean
+---@field package site_tag? string
 ---@field package tally userdata of that run
 ---@field package dead table<string, true> the silent members that were dead then
 local Outcome = {}
 Outcome.__index = Outcome
 
+---@param site_tag? string the tag by which racks are counted, instead of the setting
 ---@return veena.ReplayOutcome
-function Outcome.new()
+function Outcome.new(site_tag)
   local total = { dead_marks = {}, leader_changes = 0, copies = 0, shard_moves = 0, skipped = {} }
-  return setmetatable({ total = total }, Outcome)
+  return setmetatable({ total = total, site_tag = site_tag }, Outcome)
 end
 
 ---@param seconds number
@@ -62,7 +64,7 @@ end
 function Outcome:sample()
   local run = self.run
   local total = self.total
-  controller.update_tally(run.cluster, self.tally, run.now_s, run.silent)
+  controller.update_tally(run.cluster, self.tally, run.now_s, run.silent, self.site_tag)
   local dead = find_dead(run)
   for id in pairs(dead) do
     if not self.dead[id] then

@@ -190,7 +190,8 @@ end
 
 ---@param policies? table<string, userdata> by kind; the built-in policy replaces a missing one
 ---@param c table cluster; it stays unchanged
----@param options? { brokers: veena.BrokerOptions? } with `brokers`, they are realistic
+---@param options? { brokers: veena.BrokerOptions?, silent: table? } `brokers` makes them realistic; `silent` is for
+---a replay
 ---@return veena.Timeline
 return function(policies, c, options)
   if type(policies or {}) ~= "table" or c == nil then
@@ -201,7 +202,7 @@ return function(policies, c, options)
       error(("timeline: '%s' is not a kind of policy"):format(kind), 2)
     end
   end
-  local run = leader.start(policies, c)
+  local run = leader.start(policies, c, nil, type(options) == "table" and options.silent or nil)
   if type(options) == "table" and options.brokers then
     local brokers = veena.brokers(run.cluster, options.brokers)
     for _, id in ipairs(run.silent) do

@@ -85,7 +85,7 @@ int spec_declare_features(lua_State *L)
 
 /* ---- The tally ---- */
 
-enum { AT_TALLY = 2, AT_TIME, AT_SILENT };
+enum { AT_TALLY = 2, AT_TIME, AT_SILENT, AT_SITE_TAG };
 
 static LUA_JUMPS int free_tally(lua_State *L)
 {
@@ -110,6 +110,7 @@ int spec_update_tally(lua_State *L)
 	struct tally *tally = luaL_checkudata(L, AT_TALLY, TALLY_TYPE);
 	const uint64_t time_ms = (uint64_t)llround(luaL_checknumber(L, AT_TIME) * 1000);
 	luaL_checktype(L, AT_SILENT, LUA_TTABLE);
+	const char *site_tag = luaL_optstring(L, AT_SITE_TAG, v->fleet.values[FSM_FLEET_SITE_TAG]);
 	const size_t count = lua_rawlen(L, AT_SILENT);
 	struct tally_absence *absences = lua_newuserdatauv(L, (count + 1) * sizeof(*absences), 0);
 	for (size_t i = 0; i < count; i++) {
@@ -118,8 +119,7 @@ int spec_update_tally(lua_State *L)
 		absences[i] = (struct tally_absence){ str_of(lua_tostring(L, -1)), time_ms };
 		lua_pop(L, 1);
 	}
-	const struct tally_state state = { v->txn, v->members, str_of(v->fleet.values[FSM_FLEET_SITE_TAG]), absences,
-		                           count };
+	const struct tally_state state = { v->txn, v->members, str_of(site_tag), absences, count };
 	if (tally_update(tally, &state, time_ms) != 0)
 		return luaL_error(L, "the state could not be read");
 	return 0;

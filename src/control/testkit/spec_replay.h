@@ -13,7 +13,7 @@ LUA_JUMPS int spec_mark_unresponsive(lua_State *L);
 LUA_JUMPS int spec_declare_features(lua_State *L);
 /* controller.new_tally(): see fsm/partitions/tally.h. */
 LUA_JUMPS int spec_new_tally(lua_State *L);
-/* controller.update_tally(cluster, tally, now_s, silent_ids) */
+/* controller.update_tally(cluster, tally, now_s, silent_ids, site_tag). The default tag is the cluster's. */
 LUA_JUMPS int spec_update_tally(lua_State *L);
 /* controller.read_tally(tally): its figures, under their names in veena.ReplayFigures. */
 LUA_JUMPS int spec_read_tally(lua_State *L);

@@ -86,10 +86,10 @@ static bool awaits_worker(struct store_txn *txn, const struct fsm_topic *t, uint
 	return o->owner.len == 0 || (run.state == SHARD_STARTING && !run.is_planned);
 }
 
-/* A worker that is stopping hands its shards over, but no operator has drained it. */
+/* A worker hands its shards over while it stops or is in maintenance, but no operator has drained it. */
 static bool is_draining(const struct fsm_member *m)
 {
-	return m && m->draining && !m->worker.is_leaving;
+	return m && m->draining && !(m->kind == FSM_KIND_WORKER && (m->worker.is_leaving || fsm_in_maintenance(m)));
 }
 
 static void examine_replicas(const struct update *u, const struct fsm_replicas *set, const struct topic_extra *options,

@@ -168,6 +168,8 @@ void incident_write_starting_members(struct incident_events *out, const struct i
 		if (fsm_member_is_serving(m) && !incident_member_responds(m)) {
 			write_event(out, "silence", m->id, c->time_ms);
 			write_event(out, "unresponsive", m->id, c->time_ms);
+		} else if (m->kind == FSM_KIND_BROKER && m->alive && !fsm_member_is_serving(m)) {
+			write_event(out, "silence", m->id, c->time_ms);
 		}
 	}
 }

@@ -79,6 +79,36 @@ describe("a replay", function()
 		assert.same({ 0, 0 }, { report.candidate.down_s, report.candidate.under_replicated_at_end })
 	end)
 
+	Fleet.case("that starts after a failover keeps the broker silent", {
+		settings = { failover_after_s = 3, member_heartbeat_ms = 500, dead_after_s = 3600 }, brokers = 3,
+		topics = { { name = "t", partitions = 3, replicas = 3 } },
+	}, function(fleet)
+		fleet:wait("placed")
+		fleet.brokers.b1:silence()
+		fleet:wait("b1 leads nothing", function()
+			return not fleet.node:get("/v1/assignments?owner=b1", 200).json.assignments[1]
+		end)
+		local report = replay(fleet, ("--since %s --set failover_after_s=60"):format(mark_time(fleet)))
+		for _, column in ipairs { "real", "replayed", "candidate" } do
+			assert.equal(3, report[column].under_replicated_at_end)
+		end
+	end)
+
+	Fleet.case("takes no worker in maintenance for a drained one", Fleet.jobs(4), function(fleet)
+		local worker = fleet:add_worker(JOBS)
+		fleet:add_worker(JOBS)
+		fleet:wait("even", 4)
+		fleet.sh:ok("veena --yes members maintenance start " .. worker.id)
+		fleet:wait("it has no shard", function() return not worker.shards[1] end)
+		local since = mark_time(fleet)
+		fleet.sh:ok("veena --yes members maintenance stop " .. worker.id)
+		fleet:wait("even", 4)
+		pass_time(fleet, 2000)
+		local report = replay(fleet, "--since " .. since)
+		assert.equal(0, report.replayed.draining_s)
+		assert.is_true(report.replayed.shard_moves > 0)
+	end)
+
 	local jobs = Fleet.jobs(4)
 	jobs.settings = { failover_after_s = 3, member_heartbeat_ms = 500 }
 	Fleet.case("dates a time without a quorum, and counts it from the end of the leases", jobs, function(fleet)

@@ -8,6 +8,7 @@
 #include "control/view/worklist.h"
 #include "fsm/partitions/assignments.h"
 
+#define KNOWN_SLOTS 127
 #define LISTED_MAX 2000 /* items of each state; a run could not examine more */
 #define ITEM_WORK 4
 #define PARTITION_WORK 8
@@ -140,16 +141,36 @@ static LUA_JUMPS bool read_holders(lua_State *L, const struct cluster_view *v, c
 	return owner.target.len == 0;
 }
 
+/* The ids that one call has found to be known. A topic stores each id once, so its address identifies it. */
+struct known_ids {
+	int table; /* its index on the stack */
+	struct str found[KNOWN_SLOTS];
+};
+
+/* A lookup in Lua must first intern the id, which would take most of the time of an audit. */
+static LUA_JUMPS bool is_known(lua_State *L, struct known_ids *known, struct str id)
+{
+	struct str *slot = &known->found[(uintptr_t)id.p % KNOWN_SLOTS];
+	if (slot->p && slot->p == id.p && slot->len == id.len)
+		return true;
+	lua_push_str(L, id);
+	const bool is_found = lua_rawget(L, known->table) != LUA_TNIL;
+	lua_pop(L, 1);
+	if (is_found)
+		*slot = id;
+	return is_found;
+}
+
 /* other_holders(topic, first, count, known) lists the replicas of these partitions on the members whose id is not a
  * key of `known`, as a flat list of numbers and ids. A partition with a move in flight has one item, with false. */
 static LUA_JUMPS int view_other_holders(lua_State *L)
 {
-	const int known = 5;
+	struct known_ids known = { .table = 5 };
 	const struct cluster_view *v = cluster_view_check(L);
 	const lua_Integer first = luaL_checkinteger(L, 3), count = luaL_checkinteger(L, 4);
 	struct fsm_topic t;
 	luaL_argcheck(L, first >= 0, 3, "must be at least 0");
-	luaL_checktype(L, known, LUA_TTABLE);
+	luaL_checktype(L, known.table, LUA_TTABLE);
 	const int rc = fsm_get_topic(v->txn, view_check_name(L, 2), &t);
 	view_check_read(L, rc);
 	lua_Integer length = 0;
@@ -163,10 +184,7 @@ static LUA_JUMPS int view_other_holders(lua_State *L)
 			continue;
 		}
 		for (size_t i = 0; i < set.count; i++) {
-			lua_push_str(L, set.items[i].id);
-			const bool is_known = lua_rawget(L, known) != LUA_TNIL;
-			lua_pop(L, 1);
-			if (!is_known) {
+			if (!is_known(L, &known, set.items[i].id)) {
 				lua_push_str(L, set.items[i].id);
 				append_pair(L, &length, p);
 			}

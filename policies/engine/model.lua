@@ -251,7 +251,9 @@ function model.partition(plan, name, number, record)
   if options.pool_tag ~= "" then
     p.pool = topic.labels[options.pool_tag] or ""
   end
-  if a.replicas then
+  if a.replicas and plan.keeps_counts and not a.raised then
+    read_replicas(plan, p, a.replicas, 1) -- It lacks no replica, however few it has.
+  elseif a.replicas then
     read_replicas(plan, p, a.replicas, topic.replicas)
   else
     p.counter = "singles"

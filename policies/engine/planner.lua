@@ -47,6 +47,7 @@ local planner = {}
 ---@field is_restoring? boolean
 ---@field has_held_partitions? boolean
 ---@field protects_logs? boolean
+---@field keeps_counts? boolean only a `raised` partition lacks replicas, as in a plan for Kafka
 ---@field is_audit? boolean the run only lists the broken rules
 ---@field is_pressing? boolean repairs and drains run although no slot is free
 ---@field depends_on_time? boolean a timer is running, or the seed was used; owned by clock.lua
@@ -115,6 +116,7 @@ function planner.start_pass(plan)
   plan.is_restoring = overview.is_restoring
   plan.has_held_partitions = overview.has_held_partitions
   plan.protects_logs = overview.protects_logs
+  plan.keeps_counts = overview.keeps_counts
   plan.repairs_only = overview.repairs_only
   plan.rebuilds_first = {}
   plan.intents = {}

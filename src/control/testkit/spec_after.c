@@ -223,12 +223,6 @@ static LUA_JUMPS void complete_every_partition(lua_State *L, const struct step *
 	}
 }
 
-static bool precedes(const struct fsm_place *a, const struct fsm_place *b)
-{
-	const int order = str_cmp(a->topic, b->topic);
-	return order < 0 || (order == 0 && a->partition < b->partition);
-}
-
 /* A partition with a replica that is not in sync has too few in sync, or else more replicas than its topic wants. */
 static int find_incomplete(const struct cluster_view *v, const struct fsm_place *after, struct fsm_place *out)
 {
@@ -242,7 +236,7 @@ static int find_incomplete(const struct cluster_view *v, const struct fsm_place 
 		return rc;
 	const bool has_surplus = rc == 0;
 	rc = fsm_health_next(v->txn, v->members, FSM_HEALTH_UNDER_REPLICATED, after, out);
-	if (has_surplus && (rc == ERR_NOTFOUND || (rc == 0 && precedes(&surplus, out)))) {
+	if (has_surplus && (rc == ERR_NOTFOUND || (rc == 0 && fsm_place_precedes(&surplus, out)))) {
 		*out = surplus;
 		return 0;
 	}

@@ -47,6 +47,7 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	c->view.has_stated_values = from->view.has_stated_values;
 	c->view.has_stated_losses = from->view.has_stated_losses;
 	c->view.has_stated_stalls = from->view.has_stated_stalls;
+	c->view.keeps_counts = from->view.keeps_counts;
 	c->view.described_index = from->view.described_index;
 	c->view.other_topics = from->view.other_topics;
 	c->ahead = from->ahead;

@@ -317,6 +317,14 @@ static LUA_JUMPS int disable_shortcuts(lua_State *L)
 	return 0;
 }
 
+/* controller.keep_counts(cluster), in place. From now on, a partition with fewer replicas than its topic keeps its own
+ * number, unless it is described as `raised`. Kafka has no number for a whole topic. */
+static LUA_JUMPS int keep_counts(lua_State *L)
+{
+	spec_check_cluster(L, AT_CLUSTER)->view.keeps_counts = true;
+	return 0;
+}
+
 /* use_placement(cluster, policy): a copy gets the active placement policy, as the leader's own view has it. The caller
  * must keep the policy for as long as it uses the cluster. */
 static LUA_JUMPS int use_placement(lua_State *L)
@@ -337,6 +345,7 @@ static LUA_JUMPS int open_controller(lua_State *L)
 		{ "end_maintenance", spec_end_maintenance },
 		{ "has_recovery_hold", has_recovery_hold },
 		{ "is_broker_down", is_broker_down },
+		{ "keep_counts", keep_counts },
 		{ "label", spec_label },
 		{ "list_holders", spec_list_holders },
 		{ "new_tally", spec_new_tally },

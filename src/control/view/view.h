@@ -105,6 +105,7 @@ struct cluster_view {
 	bool has_stated_values;                   /* Its description has some; see view_show.h. */
 	bool has_stated_losses;                   /* Among them is a partition that has lost records. */
 	bool has_stated_stalls;                   /* or a stalled replica */
+	bool keeps_counts;                        /* a plan for Kafka: only a `raised` partition lacks replicas */
 	raft_index described_index;               /* the last entry of its description */
 	uint64_t other_topics;                    /* It lacks this many topics of the cluster that it is a copy of. */
 	bool replica_changes_held_back;           /* a server cannot apply them yet */

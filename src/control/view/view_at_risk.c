@@ -114,7 +114,7 @@ static int take_census(struct census *c, uint32_t lacking)
 		struct fsm_place_iter it = { 0 };
 		rc = count_walk(c, &it, fsm_held_open(&it, c->v->txn, c->ids.items[i], NULL), i);
 	}
-	for (uint32_t replicas = 1; replicas < lacking && rc == 0; replicas++) {
+	for (uint32_t replicas = 1; replicas < lacking && rc == 0 && !c->v->keeps_counts; replicas++) {
 		struct fsm_place_iter it = { 0 };
 		rc = count_walk(c, &it, fsm_unsettled_open(&it, c->v->txn, replicas, NULL), c->ids.count);
 	}

@@ -158,11 +158,13 @@ static LUA_JUMPS int view_overview(lua_State *L)
 	lua_set_bool(L, "is_restoring", view_check_restore(v) != NULL);
 	lua_set_bool(L, "has_held_partitions", view_check_hold(v) != NULL);
 	lua_set_bool(L, "protects_logs", view_protects_logs(v));
-	/* Specs compare whole overviews, so these two are absent unless they are set. */
+	/* Specs compare whole overviews, so these are absent unless they are set. */
 	if (v->repairs_only)
 		lua_set_bool(L, "repairs_only", true);
 	if (v->ignores_rules)
 		lua_set_bool(L, "ignores_rules", true);
+	if (v->keeps_counts)
+		lua_set_bool(L, "keeps_counts", true);
 	return 1;
 }
 

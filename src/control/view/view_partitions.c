@@ -4,6 +4,7 @@
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
+#include "control/view/view_load.h"
 #include "control/view/view_scope.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
@@ -11,7 +12,7 @@
 
 /* ---- one step of a walk ---- */
 
-enum walk_kind { WALK_HELD, WALK_UNSETTLED, WALK_MOVES, WALK_COPYING };
+enum walk_kind { WALK_HELD, WALK_UNSETTLED, WALK_MOVES, WALK_COPYING, WALK_HANDOVER };
 
 struct walk {
 	enum walk_kind kind;
@@ -30,6 +31,7 @@ static int open_walk(struct fsm_place_iter *it, const struct cluster_view *v, co
 	case WALK_UNSETTLED: return fsm_unsettled_open(it, v->txn, w->copies, after);
 	case WALK_MOVES: return fsm_moves_open(it, v->txn, after);
 	case WALK_COPYING: return fsm_copying_open(it, v->txn, after);
+	case WALK_HANDOVER: return fsm_handover_open(it, v->txn, after);
 	}
 	return ERR_INVALID;
 }
@@ -51,6 +53,20 @@ static bool is_shown(const struct cluster_view *v, const struct walk *w, struct 
 	return view_shows_topic(v, topic, w->kind == WALK_MOVES && fsm_topic_is_stateless(v->txn, topic));
 }
 
+/* Returns true if the partition has fewer replicas than its topic, and is not meant to get more. */
+static bool keeps_fewer(const struct cluster_view *v, const struct walk *w, const struct fsm_place *at)
+{
+	struct fsm_topic t;
+	struct fsm_history history;
+	if (!v->keeps_counts || w->kind != WALK_UNSETTLED || w->copies == 0)
+		return false;
+	if (fsm_get_topic(v->txn, at->topic, &t) != 0)
+		return false;
+	const struct view_partition p = { t.name, fsm_topic_key_of(t.name, fsm_topic_id(t.record)),
+		                          .partition = at->partition };
+	return view_partition_history(v, &p, &history) == 0 && history.had == 0;
+}
+
 /* What stands behind `after` (NULL: the first), its topic copied into the arena, since the key is the cursor's. Opens,
  * takes one, closes: between two steps of a Lua iterator nothing is held. */
 static int place_behind(const struct cluster_view *v, const struct walk *w, const struct fsm_place *after,
@@ -60,7 +76,8 @@ static int place_behind(const struct cluster_view *v, const struct walk *w, cons
 	int rc = open_walk(&it, v, w, after);
 	while (rc == 0) {
 		rc = fsm_place_next(&it, out);
-		if (rc == 0 && (w->kind != WALK_HELD || (out->roles & w->roles)) && is_shown(v, w, out->topic))
+		if (rc == 0 && (w->kind != WALK_HELD || (out->roles & w->roles)) && is_shown(v, w, out->topic) &&
+		    !keeps_fewer(v, w, out))
 			break;
 	}
 	if (rc == 0)
@@ -69,6 +86,22 @@ static int place_behind(const struct cluster_view *v, const struct walk *w, cons
 	if (v->choices && (rc == 0 || rc == ERR_NOTFOUND))
 		rc = view_choices_next(v, w->member, choice_roles(w), after, rc == 0, out) ? 0 : ERR_NOTFOUND;
 	return rc;
+}
+
+/* If a partition keeps fewer replicas than its topic, its replaced leader is a surplus that the index does not list. */
+static int next_place(const struct cluster_view *v, const struct walk *w, const struct fsm_place *after,
+                      struct fsm_place *out)
+{
+	const int rc = place_behind(v, w, after, out);
+	if (!v->keeps_counts || w->kind != WALK_UNSETTLED || w->copies > 0 || (rc != 0 && rc != ERR_NOTFOUND))
+		return rc;
+	struct fsm_place handover;
+	const int handover_rc = place_behind(v, &(struct walk){ .kind = WALK_HANDOVER }, after, &handover);
+	if (handover_rc != 0)
+		return handover_rc == ERR_NOTFOUND ? rc : handover_rc;
+	if (rc != 0 || fsm_place_precedes(&handover, out))
+		*out = handover;
+	return 0;
 }
 
 /* ---- lists ---- */
@@ -147,7 +180,7 @@ static LUA_JUMPS int walk_step(lua_State *L)
 			                         .partition =
 			                             (uint32_t)lua_tointeger(L, lua_upvalueindex(STEP_PARTITION)) };
 		struct fsm_place at;
-		const int rc = place_behind(v, &w, after.topic.len ? &after : NULL, &at);
+		const int rc = next_place(v, &w, after.topic.len ? &after : NULL, &at);
 		view_check_read(L, rc);
 		if (rc != 0 && next_copies(L, &w))
 			continue;

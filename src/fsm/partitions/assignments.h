@@ -70,7 +70,10 @@ MUST_CHECK int fsm_unsettled_open(struct fsm_place_iter *it, struct store_txn *t
                                   const struct fsm_place *after);
 /* Partitions to which a copy was added that has not been in sync yet. */
 MUST_CHECK int fsm_copying_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after);
+/* Partitions whose leader has been replaced, and stays until another replica leads. */
+MUST_CHECK int fsm_handover_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after);
 MUST_CHECK int fsm_place_next(struct fsm_place_iter *it, struct fsm_place *out); /* ERR_NOTFOUND: the end */
+bool fsm_place_precedes(const struct fsm_place *a, const struct fsm_place *b);   /* by topic and partition */
 void fsm_place_close(struct fsm_place_iter *it); /* accepts a zeroed one; before the transaction ends */
 
 MUST_CHECK int fsm_count_moves(struct store_txn *txn, uint64_t *out);       /* constant time */

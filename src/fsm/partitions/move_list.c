@@ -85,7 +85,7 @@ static int open_moving(struct fsm_place_merge *merge, struct store_txn *txn, con
 	int rc = fsm_moves_open(fsm_place_merge_add(merge), txn, after);
 	if (rc == 0)
 		rc = fsm_copying_open(fsm_place_merge_add(merge), txn, after);
-	return rc ? rc : place_prefix_open(fsm_place_merge_add(merge), txn, STORE_X_PENDING, PENDING_HANDOVER, after);
+	return rc ? rc : fsm_handover_open(fsm_place_merge_add(merge), txn, after);
 }
 
 int fsm_list_moves(struct store_txn *txn, const struct fsm_place *after, size_t max, struct arena *arena,

@@ -22,20 +22,14 @@ struct fsm_place_iter *fsm_place_merge_add(struct fsm_place_merge *merge)
 	return &merge->sources[merge->source_count++];
 }
 
-static bool precedes(const struct fsm_place *a, const struct fsm_place *b)
-{
-	const int order = str_cmp(a->topic, b->topic);
-	return order < 0 || (order == 0 && a->partition < b->partition);
-}
-
 static void sift_down(struct fsm_place_merge *merge, size_t at)
 {
 	struct place_head *heap = merge->heap;
 	const struct place_head moved = heap[at];
 	for (size_t child = 2 * at + 1; child < merge->heap_count; child = 2 * at + 1) {
-		if (child + 1 < merge->heap_count && precedes(&heap[child + 1].place, &heap[child].place))
+		if (child + 1 < merge->heap_count && fsm_place_precedes(&heap[child + 1].place, &heap[child].place))
 			child++;
-		if (!precedes(&heap[child].place, &moved.place))
+		if (!fsm_place_precedes(&heap[child].place, &moved.place))
 			break;
 		heap[at] = heap[child];
 		at = child;
@@ -73,7 +67,7 @@ int fsm_place_merge_next(struct fsm_place_merge *merge, struct fsm_place *out)
 		else if (rc)
 			return rc;
 		sift_down(merge, 0);
-	} while (merge->heap_count > 0 && !precedes(out, &least->place));
+	} while (merge->heap_count > 0 && !fsm_place_precedes(out, &least->place));
 	return 0;
 }
 

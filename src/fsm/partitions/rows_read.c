@@ -161,6 +161,17 @@ int fsm_copying_open(struct fsm_place_iter *it, struct store_txn *txn, const str
 	return place_prefix_open(it, txn, STORE_X_COPYING, (struct str){ "", 0 }, after);
 }
 
+int fsm_handover_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after)
+{
+	return place_prefix_open(it, txn, STORE_X_PENDING, PENDING_HANDOVER, after);
+}
+
+bool fsm_place_precedes(const struct fsm_place *a, const struct fsm_place *b)
+{
+	const int order = str_cmp(a->topic, b->topic);
+	return order < 0 || (order == 0 && a->partition < b->partition);
+}
+
 int fsm_place_next(struct fsm_place_iter *it, struct fsm_place *out)
 {
 	struct str key, value;

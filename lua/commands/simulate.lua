@@ -17,6 +17,7 @@ local term = require "veena.term"
 local warning_records = require "veena.spec.warnings"
 
 local advice = require "veena.spec.advice"
+local controller = require "veena.spec.controller"
 local overrides = require "veena.spec.overrides"
 local workers = require "veena.spec.workers"
 
@@ -397,6 +398,7 @@ local function plan_for_kafka(call, fleet, scenario, candidates, texts)
   local plan, rest = try_with_progress("preparing", kafka.begin, fleet.kafka, o, scenario, candidates, texts)
   fleet.state = plan:describe()
   local cluster, policies = prepare(fleet, candidates, texts, o["max-moves"], scenario.brokers ~= nil)
+  controller.keep_counts(cluster)
   local result = { first = cluster, policies = policies, candidates = candidates, overrides = texts }
   result.report, result.final = run(policies, cluster, rest, {})
   local failure = try_with_progress("checking the plan", kafka.finish, plan, o, result)

@@ -3,7 +3,10 @@
 local EXIT = require "veena.exit_codes"
 local batches = require "veena.kafka.batches"
 local client = require "veena.client"
+local disk_levels = require "veena.kafka.disk_levels"
 local doubts = require "veena.kafka.doubts"
+local format_bytes = require "veena.format_bytes"
+local gaps = require "veena.kafka.gaps"
 local json = require "veena.json"
 local literal = require "veena.literal"
 local new_model = require("veena.kafka.model").new
@@ -14,7 +17,6 @@ local plan_files = require "veena.kafka.plan_files"
 local read_request = require "veena.kafka.request"
 local rewrite_report = require "veena.kafka.report"
 local rule_guard = require "veena.kafka.rule_guard"
-local rule_scope = require "veena.kafka.rule_scope"
 local script = require "veena.kafka.script"
 local spec = require "veena.spec"
 local text = require "veena.kafka.text"
@@ -28,6 +30,7 @@ kafka.OPTIONS = {
   { name = "minimal", kind = "flag", help = "Kafka: move only what the request requires, without further balancing" },
   { name = "fill", kind = "list", help = "Kafka: --minimal, and give these brokers their share, by ID or TAG=VALUE" },
   { name = "goal", kind = "list", help = "Kafka: --minimal, and meet this goal, such as sites or leaders; repeatable" },
+  { name = "exclude", kind = "list", help = "Kafka: give these brokers no new replicas, by ID or TAG=VALUE" },
   { name = "min-in-sync", kind = "integer", help = "Kafka: the cluster's default min.insync.replicas; default 1" },
   { name = "batches", kind = "text", value = "DIR", help = "Kafka: write the changes as numbered files in a folder" },
   { name = "batch-moves", kind = "integer", help = "Replicas that a broker receives or sends per batch; default 20" },
@@ -88,17 +91,34 @@ local function warn_about_unknown_state(plan)
   end
 end
 
+---Returns how many of the topic's partitions have another number of replicas than most, and that usual number.
+---@param topic veena.KafkaTopic
+---@return integer unusual
+---@return integer usual_count
+local function find_usual_count(topic)
+  local partitions_with = {}
+  for _, p in ipairs(topic.partitions) do
+    partitions_with[#p.replicas] = (partitions_with[#p.replicas] or 0) + 1
+  end
+  local usual = topic.replicas
+  for count = topic.replicas - 1, topic.settings.min_in_sync or 1, -1 do
+    if (partitions_with[count] or 0) > partitions_with[usual] then
+      usual = count
+    end
+  end
+  return #topic.partitions - partitions_with[usual], usual
+end
+
 local function warn_about_topics(plan)
-  local request, observed = plan.request, nil
+  local observed
   for _, topic in ipairs(plan.fleet.topics) do
-    local short = 0
     for _, p in ipairs(topic.partitions) do
-      short = short + (#p.replicas < topic.replicas and 1 or 0)
       observed = observed or next(p.observers) and topic.name
     end
-    if short > 0 and not (request.minimal or request.counts[topic.name]) then
-      warn("%s: the replica counts differ, so %d of %d partitions are raised to %d replicas; " ..
-        "is a reassignment in progress?", topic.name, short, #topic.partitions, topic.replicas)
+    local unusual, usual = find_usual_count(topic)
+    if unusual > 0 and not plan.request.counts[topic.name] then
+      warn("%s: the replica counts differ, and each partition keeps its own; to bring %d of %d partitions to %s, " ..
+        "add --replicas %s=%d", topic.name, unusual, #topic.partitions, text.count(usual, "replica"), topic.name, usual)
     end
   end
   if observed then
@@ -142,6 +162,9 @@ end
 
 -- ---- after the simulation ----
 
+---@class veena.KafkaFile
+---@field overfill? string that of its batch
+
 ---@class veena.KafkaSimulation
 ---@field report table
 ---@field first table the cluster before the simulation
@@ -150,11 +173,58 @@ end
 ---@field candidates table<string, veena.PolicyText> by kind
 ---@field overrides table<string, table<string, string>> from --set, by kind
 
----@return veena.KafkaBatch[]
+---@param result veena.KafkaSimulation
+---@return boolean
+local function has_rules(result)
+  for _, kind in ipairs{ "layout", "placement" } do
+    if result.candidates[kind] or next(result.overrides[kind] or {}) then
+      return true
+    end
+  end
+  for _, values in pairs(result.overrides) do
+    for name in pairs(values) do
+      if spec.rule_params[name] then
+        return true
+      end
+    end
+  end
+  return false
+end
+
+---Returns the batches, if --batches asks for them. A disk that would run full makes the plan incomplete.
+---@return veena.KafkaBatch[]?
 local function divide(plan, o, run, result)
-  local limits = { moves = o["batch-moves"] or BATCH_MOVES, bytes = o["batch-bytes"] or BATCH_BYTES }
-  local guard = rule_guard.new(run, rule_scope.find(result.candidates, result.overrides))
-  return batches.divide(plan.changes, limits, guard)
+  local levels = disk_levels.new(plan)
+  local list
+  if o.batches then
+    local limits = { moves = o["batch-moves"] or BATCH_MOVES, bytes = o["batch-bytes"] or BATCH_BYTES }
+    local guard = rule_guard.NO_RULES
+    if has_rules(result) then
+      guard = rule_guard.new(run)
+    end
+    list = batches.divide(plan.changes, limits, guard, levels)
+  elseif o.out then
+    levels:apply(plan.changes)
+  end
+  if levels.overflow then
+    local advice = "free some space first"
+    if not o.batches then
+      advice = "use --batches"
+    end
+    local gap = "broker %s would lack %s while it has both its old and its new replicas; %s"
+    table.insert(result.report.incomplete, gap:format(levels.overflow.id, format_bytes(levels.overflow.bytes), advice))
+  end
+  return list
+end
+
+---@return string? why no file may be written
+local function find_failure(report, o)
+  if not report.converged then
+    return "the simulation did not converge"
+  elseif o.strict and report.incomplete[1] then
+    return "the plan is incomplete (--strict)"
+  end
+  return nil
 end
 
 ---Completes the report, and writes the plan's files unless it has failed.
@@ -170,15 +240,25 @@ function kafka.finish(plan, o, result)
   plan:read_result(result.final, report)
   result.final = nil
   collectgarbage() -- Free that cluster now. The collector does not see its size.
-  local run = { policies = result.policies, model = new_model(plan, result.first) }
+  local run = { policies = result.policies, model = new_model(plan, result.first),
+    max_disk = result.first:setting("max_disk") }
   rewrite_report(report, plan, run)
-  local failure = not report.converged and "the simulation did not converge"
-    or o.strict and report.incomplete[1] and "the plan is incomplete (--strict)" or nil
+  local list
+  if not find_failure(report, o) then
+    list = divide(plan, o, run, result)
+  end
+  if report.converged and plan.request.minimal then
+    gaps.explain_minimal(report, plan.request.minimal)
+  end
+  local failure = find_failure(report, o)
   if failure then
     report.batches = {}
     plan_files.remove_script(o.batches)
   else
-    report.batches = plan_files.write(plan, o.out, o.batches, o.batches and divide(plan, o, run, result))
+    report.batches = plan_files.write(plan, o.out, o.batches, list)
+    for i, batch in ipairs(list or {}) do
+      report.batches[i].overfill = batch.overfill
+    end
   end
   for _, score in ipairs{ report.before, report.after, report.during } do
     json.array(score.below_min_in_sync_partitions)
@@ -203,6 +283,21 @@ function kafka.show_commands(plan, o, report)
   end
 end
 
+---@param files veena.KafkaFile[]
+---@param field string the files that have it are counted, and the first one is the example
+---@param format string
+local function warn_about_batches(files, field, format)
+  local found = {}
+  for _, file in ipairs(files) do
+    if file[field] then
+      table.insert(found, file)
+    end
+  end
+  if found[1] then
+    warn(format, text.count(#found, "file"), found[1].file, found[1][field])
+  end
+end
+
 ---@param report table
 function kafka.show_warnings(report)
   local unclean = math.max(report.after.unclean_elections, report.during and report.during.unclean_elections or 0)
@@ -210,15 +305,9 @@ function kafka.show_warnings(report)
     warn("only an unclean election keeps %s online, which may lose acknowledged records",
       text.count(unclean, "partition"))
   end
-  local first, count = nil, 0
-  for _, batch in ipairs(report.batches) do
-    if batch.excess then
-      first, count = first or batch, count + 1
-    end
-  end
-  if first then
-    warn("the limits are exceeded in %s, such as %s, because %s", text.count(count, "file"), first.file, first.excess)
-  end
+  warn_about_batches(report.batches, "excess", "the limits are exceeded in %s, such as %s, because %s")
+  warn_about_batches(report.batches, "overfill",
+    "a disk gets fuller than any is before or after the plan in %s, such as %s, where %s")
   for _, gap in ipairs(report.incomplete) do
     warn("the plan is incomplete: %s", gap)
   end

@@ -5,9 +5,11 @@ local batches = {}
 ---@class veena.BatchLimits
 ---@field moves integer the most replicas that one broker receives, and the most that it sends
 ---@field bytes number likewise for their size
+---@field targets? number a batch is full once this many brokers have reached `moves`; batches.divide sets it
 
 ---@class veena.KafkaBatch: { [integer]: veena.KafkaChange }
 ---@field excess? string why it is over the limits
+---@field overfill? string which disk it fills beyond the level of the fullest one, and why
 
 ---Tells whether the cluster breaks a rule once these changes are made too. It returns the rule and the partitions that
 ---it knows to break it, or nothing.
@@ -40,16 +42,25 @@ local function fits(change, sent, received, limits)
   return not change.added[1] or has_space(sent, change.source, #change.added, bytes, limits)
 end
 
+---@param candidates veena.KafkaChange[]
+---@param limits veena.BatchLimits
+---@param take_space fun(change: veena.KafkaChange): boolean
 ---@return veena.KafkaBatch
-local function fill(candidates, is_deferred, limits)
+local function take_fitting(candidates, limits, take_space)
   local batch, sent, received = {}, {}, {}
+  local open_targets = limits.targets
   for _, change in ipairs(candidates) do
-    if not is_deferred[change] and fits(change, sent, received, limits) then
+    if open_targets == 0 then
+      break -- A new broker gets thousands of replicas, and each batch would otherwise read them all.
+    elseif fits(change, sent, received, limits) and take_space(change) then
       local bytes = change.partition.bytes or 0
       table.insert(batch, change)
       for _, id in ipairs(change.added) do
         add_load(received, id, 1, bytes)
         add_load(sent, change.source, 1, bytes)
+        if received[id].moves == limits.moves then
+          open_targets = open_targets - 1
+        end
       end
       if #change.added > limits.moves or #change.added * bytes > limits.bytes then
         batch.excess = ("%s/%d alone is over them"):format(change.partition.topic, change.partition.partition)
@@ -59,17 +70,44 @@ local function fill(candidates, is_deferred, limits)
   return batch
 end
 
--- If the rule names none of the batch's partitions, its second half waits.
-local function defer(batch, breaks_rule, is_deferred)
-  local is_named = false
-  for _, change in ipairs(batch) do
-    if breaks_rule[change.partition] then
-      is_deferred[change], is_named = true, true
+---@param candidates veena.KafkaChange[]
+---@param limits veena.BatchLimits
+---@param levels veena.DiskLevels
+---@return veena.KafkaBatch
+local function fill(candidates, limits, levels)
+  local batch = take_fitting(candidates, limits, levels:begin_batch(candidates))
+  if batch[1] then
+    return batch
+  end
+  -- Every target must first give up a replica, as in an exchange between two full brokers.
+  return take_fitting({ levels:find_least_overfill(candidates) }, limits, function() return true end)
+end
+
+local function remove_all(changes, removed)
+  local is_removed, rest = {}, {}
+  for _, change in ipairs(removed) do
+    is_removed[change] = true
+  end
+  for _, change in ipairs(changes) do
+    if not is_removed[change] then
+      table.insert(rest, change)
     end
   end
-  for i = #batch // 2 + 1, is_named and 0 or #batch do
-    is_deferred[batch[i]] = true
+  return rest
+end
+
+-- If the rule names none of the batch's partitions, its second half waits.
+local function list_deferred(batch, breaks_rule)
+  local deferred = {}
+  for _, change in ipairs(batch) do
+    if breaks_rule[change.partition] then
+      table.insert(deferred, change)
+    end
   end
+  if not deferred[1] then
+    table.move(batch, #batch // 2 + 1, #batch, 1, deferred)
+  end
+  return deferred
 end
 
 -- Some changes are permitted only together, such as an exchange between two full brokers. All of them together always
@@ -83,59 +121,78 @@ local function take_enough(pending, guard, rule)
   return batch
 end
 
-local function choose_batch(pending, limits, guard)
-  local is_deferred, candidates = {}, pending
+local function choose_batch(pending, limits, guard, levels)
+  local candidates = pending
   for attempt = 1, math.maxinteger do
-    local batch = fill(candidates, is_deferred, limits)
+    local batch = fill(candidates, limits, levels)
     local rule, breaks_rule = guard.find(batch)
     if not rule then
       return batch
+    elseif attempt >= REFILLS_MAX then
+      candidates = batch
     end
-    defer(batch, breaks_rule, is_deferred)
-    candidates = attempt < REFILLS_MAX and pending or batch
-    if not fill(candidates, is_deferred, limits)[1] then
+    candidates = remove_all(candidates, list_deferred(batch, breaks_rule))
+    if not candidates[1] then
       return take_enough(pending, guard, rule)
     end
   end
 end
 
-local function remove_all(pending, batch)
-  local is_taken, rest = {}, {}
-  for _, change in ipairs(batch) do
-    is_taken[change] = true
-  end
-  for _, change in ipairs(pending) do
-    if not is_taken[change] then
-      table.insert(rest, change)
+-- Repairs come first, and then the other changes that copy data, each in the order of the simulation. Those that Kafka
+-- refuses while a broker is down come last, so that they hold up no other.
+local function group_changes(changes)
+  local repairs, copying, others, waiting = {}, {}, {}, {}
+  for _, change in ipairs(changes) do
+    if change.awaits then
+      table.insert(waiting, change)
+    elseif change.is_repair then
+      table.insert(repairs, change)
+    elseif change.added[1] or change.removed[1] then
+      table.insert(copying, change)
+    else
+      table.insert(others, change)
     end
   end
-  return rest
+  return { table.move(copying, 1, #copying, #repairs + 1, repairs), others, waiting }
 end
 
--- The changes that copy data come first, in the order of the simulation, which begins with repairs and drains. Those
--- that Kafka refuses while a broker is down come last, so that they hold up no other.
-local function group_changes(changes)
-  local copying, others, waiting = {}, {}, {}
+---Counts the brokers that receive replicas. A change that copies nothing fits into any batch, so it counts as infinite.
+---@param changes veena.KafkaChange[]
+---@return number
+local function count_targets(changes)
+  local is_target = {}
+  local count = 0
   for _, change in ipairs(changes) do
-    table.insert(change.awaits and waiting or (change.added[1] or change.removed[1]) and copying or others, change)
+    if not change.added[1] then
+      return math.huge
+    end
+    for _, id in ipairs(change.added) do
+      if not is_target[id] then
+        is_target[id] = true
+        count = count + 1
+      end
+    end
   end
-  return { copying, others, waiting }
+  return count
 end
 
 ---@param changes veena.KafkaChange[]
 ---@param limits veena.BatchLimits
 ---@param guard veena.RuleGuard
+---@param levels veena.DiskLevels before the plan; it follows the batches
 ---@return veena.KafkaBatch[]
-function batches.divide(changes, limits, guard)
+function batches.divide(changes, limits, guard, levels)
   local list, pending = {}, {}
   for _, group in ipairs(group_changes(changes)) do
     table.move(group, 1, #group, #pending + 1, pending)
+    limits = { moves = limits.moves, bytes = limits.bytes, targets = count_targets(pending) }
     while pending[1] do
-      local batch = choose_batch(pending, limits, guard)
+      local batch = choose_batch(pending, limits, guard, levels)
       if #batch == #pending and batch.excess and guard.find(batch) then
         break -- These changes are permitted only together with some of the next group.
       end
       guard.accept(batch)
+      batch.overfill = levels:apply(batch)
       table.insert(list, batch)
       pending = remove_all(pending, batch)
     end

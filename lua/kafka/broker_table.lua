@@ -58,7 +58,7 @@ local function find_rack_column(header, warn)
   end
   local others = {}
   for _, name in ipairs(header.names) do
-    if name ~= header.id and name ~= "" and not NEVER_RACKS[name] then
+    if name ~= header.id and name ~= "" and not NEVER_RACKS[name] and not name:find("capacity") then
       table.insert(others, name)
     end
   end
@@ -127,7 +127,8 @@ local function read_plain_row(row)
 end
 
 local function read_row(row, header)
-  if #header.names <= 2 and header.names[1] == header.id and not row.line:find("[" .. header.separators .. "]") then
+  local is_plain = #header.names <= 2 and header.names[1] == header.id and not header.has_capacity
+  if is_plain and not row.line:find("[" .. header.separators .. "]") then
     return read_plain_row(row)
   end
   local values, broker = cells.split(row.line, header.separators, row.number)
@@ -148,6 +149,9 @@ local function read_row(row, header)
   local id = broker[header.id]
   broker[header.id] = nil
   broker.id, broker.rack = id, broker.rack or broker[tag_name(header.rack or "")]
+  if header.has_capacity and #values < #header.names and (broker.rack or ""):find("^[%d.]+ ?[MGTP]i?B$") then
+    text.fail(row.number, "'%s' is in the column of the rack; leave that column empty if there is none", broker.rack)
+  end
   return broker
 end
 
@@ -209,6 +213,7 @@ return function(content, warn)
     header.id = find_column(header, "id", { id = true }) or find_column(header, "id", IDS)
       or find_column(header, "id", LOOSE_IDS)
     header.rack = find_rack_column(header, warn)
+    header.has_capacity = header.line:find("capacity") ~= nil
     header.is_aligned = is_aligned(header, rows)
   end
   for i, row in ipairs(rows) do

@@ -1,6 +1,7 @@
 -- Read Kafka's files into one description of the cluster, and check that they fit together.
 
 local EXIT = require "veena.exit_codes"
+local add_capacities = require "veena.kafka.capacities"
 local client = require "veena.client"
 local files = require "veena.files"
 local holders = require "veena.holders"
@@ -16,6 +17,7 @@ local text = require "veena.kafka.text"
 ---@field tags table<string, string>
 ---@field is_down? boolean
 ---@field bytes? number the space that it uses, and at least the size of its listed partitions
+---@field capacity? number that of its disks, in bytes; only with --sizes
 ---@field labels? table<string, string> from the scenario
 
 ---@class veena.KafkaTopic
@@ -208,5 +210,6 @@ return function(name, content, brokers_file, sizes_file)
   if sizes_file then
     add_sizes(sizes_file, fleet)
   end
+  add_capacities(fleet, function(...) warn(brokers_file, ...) end)
   return fleet
 end

@@ -1,6 +1,7 @@
 -- Find what a plan for Kafka leaves undone.
 
 local doubts = require "veena.kafka.doubts"
+local shortfall = require "veena.kafka.shortfall"
 local text = require "veena.kafka.text"
 
 local name_of, set_of = text.name_of, text.set_of
@@ -149,8 +150,9 @@ end
 
 ---@param report table with Kafka's scores
 ---@param plan veena.KafkaPlan
+---@param max_disk number
 ---@return string[]
-function gaps.list(report, plan)
+function gaps.list(report, plan, max_disk)
   local list = {}
   local function add(format, ...)
     table.insert(list, format:format(...))
@@ -161,6 +163,9 @@ function gaps.list(report, plan)
     find_postponed_goals(report, plan.request.minimal, add)
   end
   find_broken_rules(report, plan, add)
+  for _, gap in ipairs(shortfall.list(plan, max_disk)) do
+    table.insert(list, gap)
+  end
   find_refusals(plan, add)
   for _, doubt in ipairs(doubts.list(plan)) do
     table.insert(list, doubt)

@@ -7,7 +7,7 @@ local layout = {}
 ---@field brokers veena.KafkaBroker[]
 ---@field describe_broker fun(broker: veena.KafkaBroker): table the member's state
 ---@field replicas table<veena.KafkaPartition, string[]> those that differ from the files
----@field counts? table<string, integer> by topic; without them, a topic has as many replicas as its largest partition
+---@field counts? table<string, integer> the requested numbers of replicas, by topic; other partitions keep their own
 ---@field is_pinned? table<veena.KafkaPartition, boolean>
 
 local NONE = {}
@@ -33,19 +33,25 @@ function layout.minimum(topic, count)
   return math.min(topic.settings.min_in_sync or 1, count)
 end
 
+---Adds the bytes that each broker gains when a partition's replicas change.
+---@param gained table<string, number> by broker
+---@param p veena.KafkaPartition
+---@param old string[]
+---@param new string[]
+function layout.add_gains(gained, p, old, new)
+  for _, id in ipairs(old) do
+    gained[id] = (gained[id] or 0) - (p.bytes or 0)
+  end
+  for _, id in ipairs(new) do
+    gained[id] = (gained[id] or 0) + (p.bytes or 0)
+  end
+end
+
 ---@param fleet veena.KafkaFleet
 ---@param view veena.KafkaLayout
+---@param gained table<string, number> by broker, the bytes that it has more than in the files
 ---@return table[] members for veena.cluster
-function layout.describe_members(fleet, view)
-  local gained = {}
-  for p, ids in pairs(view.replicas) do
-    for _, id in ipairs(p.replicas) do
-      gained[id] = (gained[id] or 0) - (p.bytes or 0)
-    end
-    for _, id in ipairs(ids) do
-      gained[id] = (gained[id] or 0) + (p.bytes or 0)
-    end
-  end
+function layout.describe_members(fleet, view, gained)
   local members = {}
   for i, broker in ipairs(view.brokers) do
     local member = view.describe_broker(broker)
@@ -54,7 +60,8 @@ function layout.describe_members(fleet, view)
     member.tags = broker.tags
     member.labels = broker.labels
     if fleet.has_sizes then
-      member.stats = { bytes = math.max(0, (broker.bytes or 0) + (gained[broker.id] or 0)) }
+      member.stats = { bytes = math.max(0, (broker.bytes or 0) + (gained[broker.id] or 0)),
+        capacity = broker.capacity }
     end
     members[i] = member
   end
@@ -63,13 +70,16 @@ end
 
 ---@param fleet veena.KafkaFleet
 ---@param view veena.KafkaLayout
----@param topics? veena.KafkaTopic[] only these
 ---@return table description for veena.cluster
-function layout.describe(fleet, view, topics)
-  local state = { members = layout.describe_members(fleet, view), topics = {}, assignments = {}, settings = {} }
+function layout.describe(fleet, view)
+  local gained = {}
+  for p, ids in pairs(view.replicas) do
+    layout.add_gains(gained, p, p.replicas, ids)
+  end
+  local state = { members = layout.describe_members(fleet, view, gained), topics = {}, assignments = {}, settings = {} }
   local assignments = state.assignments
   local is_pinned = view.is_pinned or NONE
-  for i, topic in ipairs(topics or fleet.topics) do
+  for i, topic in ipairs(fleet.topics) do
     local count = layout.count_replicas(topic, view)
     local minimum = layout.minimum(topic, count)
     state.topics[i] = { name = topic.name, partitions = #topic.partitions, replicas = count, labels = topic.labels }
@@ -81,6 +91,9 @@ function layout.describe(fleet, view, topics)
       local a = { topic = topic.name, partition = p.index, owner_id = ids[1], pinned = is_pinned[p] }
       if count > 1 then
         a.replicas = ids
+      end
+      if #ids < count and view.counts and view.counts[topic.name] then
+        a.raised = true
       end
       if p.bytes then
         a.stats = { bytes = p.bytes }

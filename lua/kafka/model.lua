@@ -9,6 +9,7 @@ local spec = require "veena.spec"
 ---@field plan veena.KafkaPlan
 ---@field cluster table
 ---@field differing table<veena.KafkaPartition, string[]> the cluster's replicas, where it is not as in the files
+---@field gained table<string, number> by broker, the bytes that it therefore has more than in the files
 ---@field counts table<string, integer> the cluster's numbers of replicas, by topic
 ---@field topic_of table<string, veena.KafkaTopic> by name
 ---@field settings? table for veena.cluster, once they have been needed
@@ -26,7 +27,8 @@ local STEP_ITEMS = 500
 ---@param cluster table as `plan:describe()` described it; the model changes it in place
 ---@return veena.KafkaModel
 function model.new(plan, cluster)
-  local self = setmetatable({ plan = plan, cluster = cluster, differing = {}, counts = {}, topic_of = {} }, Model)
+  local self = setmetatable({ plan = plan, cluster = cluster, differing = {}, gained = {}, counts = {}, topic_of = {} },
+    Model)
   local labelled = {}
   for _, topic in ipairs(plan.fleet.topics) do
     self.topic_of[topic.name] = topic
@@ -37,6 +39,7 @@ function model.new(plan, cluster)
   end
   for p, ids in pairs(plan.prepared) do
     self.differing[p] = ids
+    layout.add_gains(self.gained, p, p.replicas, ids)
   end
   cluster:with({ topics = labelled }, true)
   return self
@@ -44,14 +47,15 @@ end
 
 ---Builds a separate cluster.
 ---@param view veena.KafkaLayout
----@param topics? veena.KafkaTopic[] only these, while the members stay as in the whole cluster
 ---@return table cluster
-function Model:build(view, topics)
+function Model:build(view)
   self.settings = self.settings or spec.json((spec.describe(self.cluster, ""))).settings
-  local description = layout.describe(self.plan.fleet, view, topics)
+  local description = layout.describe(self.plan.fleet, view)
   description.settings = self.settings
   collectgarbage("step", CLUSTER_KIB)
-  return spec.cluster(description)
+  local cluster = spec.cluster(description)
+  controller.keep_counts(cluster)
+  return cluster
 end
 
 ---@param self veena.KafkaModel
@@ -76,13 +80,14 @@ end
 ---partitions change, and falls after that.
 ---@param self veena.KafkaModel
 ---@param view veena.KafkaLayout
+---@param outdated veena.KafkaPartition[]
 ---@return table[][] steps for controller.reassign
-local function list_steps(self, view)
+local function list_steps(self, view, outdated)
   local raises = {}
   local assignments = {}
   local reductions = {}
   local is_touched = {}
-  for _, p in ipairs(list_outdated(self, view)) do
+  for _, p in ipairs(outdated) do
     table.insert(assignments, { topic = p.topic, partition = p.index, replicas = view.replicas[p] or p.replicas })
     is_touched[p.topic] = true
   end
@@ -110,18 +115,23 @@ end
 
 ---Returns the cluster with that layout. It is valid until the next call. A broker that has joined cannot leave again.
 ---@param view veena.KafkaLayout
+---@param outdated? veena.KafkaPartition[] those that differ from the last layout, if the caller knows them
 ---@return table cluster
-function Model:show(view)
+function Model:show(view, outdated)
+  outdated = outdated or list_outdated(self, view)
+  for _, p in ipairs(outdated) do
+    layout.add_gains(self.gained, p, self.differing[p] or p.replicas, view.replicas[p] or p.replicas)
+    self.differing[p] = view.replicas[p]
+  end
   local is_changed = true
-  for _, items in ipairs(list_steps(self, view)) do
+  for _, items in ipairs(list_steps(self, view, outdated)) do
     is_changed = is_changed and pcall(controller.reassign, self.cluster, items)
   end
   if is_changed then
-    self.cluster:with({ members = layout.describe_members(self.plan.fleet, view) }, true)
+    self.cluster:with({ members = layout.describe_members(self.plan.fleet, view, self.gained) }, true)
   else -- The state machine refuses a few changes that a description can state, such as a new leader that is down.
     self.cluster = self:build(view)
   end
-  self.differing = view.replicas
   return self.cluster
 end
 

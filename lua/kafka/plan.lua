@@ -20,6 +20,7 @@ local set_of = text.set_of
 ---@field moves table[] for the report, one for each added replica
 ---@field source string the broker that the new replicas copy from
 ---@field order number its position in the simulation
+---@field is_repair boolean it replaces a replica on a broker that is down
 ---@field awaits? string a broker in `replicas` that is down; Kafka's tool refuses the change until it is up
 
 ---@class veena.KafkaPlan
@@ -142,7 +143,9 @@ function Plan:describe()
   end
   return layout.describe(self.fleet, {
     brokers = self.brokers,
-    describe_broker = function(broker) return { placeable = self.is_up[broker.id] == true } end,
+    describe_broker = function(broker)
+      return { placeable = self.is_up[broker.id] == true and not self.request.is_excluded[broker.id] }
+    end,
     replicas = self.prepared,
     counts = self.request.counts,
     is_pinned = is_pinned,
@@ -207,26 +210,12 @@ local function assign_roles(self, change)
   change.replicas = table.move(observers, 1, #observers, #ids + 1, ids)
 end
 
--- The simulation raises a partition to the number of replicas that the rest of its topic has. A minimal plan does that
--- only on request.
-local function drop_unrequested(self, change)
-  if not self.request.minimal or self.request.counts[change.partition.topic] then
-    return
-  end
-  for i = #change.moves, 1, -1 do
-    if not change.moves[i].from then
-      local is_extra = { [table.remove(change.moves, i).to] = true }
-      change.added, change.replicas = without(change.added, is_extra), without(change.replicas, is_extra)
-    end
-  end
-end
-
 local function new_change(self, p, ids, simulated)
   local change = { partition = p, replicas = ids, observers = {}, added = without(ids, set_of(p.replicas)),
     removed = without(p.replicas, set_of(ids)), source = self.states[p].leader, order = simulated.order or math.huge }
   change.moves = pair_moves(change, simulated)
-  drop_unrequested(self, change)
   assign_roles(self, change)
+  change.is_repair = change.added[1] ~= nil and without(change.removed, self.is_up)[1] ~= nil
   change.awaits = without(change.replicas, self.is_up)[1]
   return (change.added[1] or change.removed[1] or change.replicas[1] ~= p.replicas[1]) and change or nil
 end
@@ -278,8 +267,10 @@ end
 ---@param report table
 function Plan:read_result(final, report)
   for _, id in ipairs(report.added) do
-    table.insert(self.brokers, { id = id, tags = final:member(id).tags })
-    self.rack_of[id], self.is_up[id] = final:member(id).tags.rack, true
+    local member = final:member(id)
+    table.insert(self.brokers, { id = id, tags = member.tags, capacity = member.stats and member.stats.capacity })
+    self.rack_of[id] = member.tags.rack
+    self.is_up[id] = true
   end
   read_labels(self, final)
   local moves = group_moves(report.moves)
@@ -311,7 +302,8 @@ function Plan:layout_with(changes, is_up, is_final)
     view.replicas[change.partition] = change.replicas
   end
   function view.describe_broker(broker)
-    local member = { status = "dead", draining = is_final and self.request.is_drained[broker.id] }
+    local member = { status = "dead", draining = is_final and self.request.is_drained[broker.id],
+      placeable = not self.request.is_excluded[broker.id] }
     if is_up[broker.id] then
       member.status = "alive"
     end

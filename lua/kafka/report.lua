@@ -104,6 +104,7 @@ end
 ---@class veena.KafkaRun
 ---@field policies table<string, userdata> by kind
 ---@field model veena.KafkaModel
+---@field max_disk number the setting
 
 ---@param report table it is changed in place
 ---@param plan veena.KafkaPlan
@@ -117,8 +118,5 @@ return function(report, plan, run)
   report.after = score_layout(plan, run, plan:layout_with(plan.changes, plan.is_up, true))
   add_availability(report.after, plan, plan.change_of, function(p) return final_state(plan, p) end)
   count_changes(report, plan)
-  report.incomplete = gaps.list(report, plan)
-  if report.converged and request.minimal then
-    gaps.explain_minimal(report, request.minimal)
-  end
+  report.incomplete = gaps.list(report, plan, run.max_disk)
 end

@@ -10,6 +10,7 @@ local text = require "veena.kafka.text"
 ---@field stopped string[]
 ---@field restarted string[] down for a while, and up again when the plan runs
 ---@field is_drained veena.IdSet
+---@field is_excluded veena.IdSet they keep their replicas, but get no more
 ---@field is_accepted table<veena.DoubtCode, boolean>
 ---@field counts table<string, integer> new numbers of replicas, by topic
 ---@field min_in_sync? integer for the topics that state none
@@ -64,11 +65,13 @@ local function check_counts(fleet, request)
   end
 end
 
-local function read_minimal(o, brokers)
+local function read_minimal(o, brokers, is_excluded)
   local fill = selectors.select(brokers, o.fill)
   for _, id in ipairs(fill) do
     if brokers:member(id).status ~= "alive" then
       fail("--fill: broker %s is down, so it can take no replicas; plan again once it is up", id)
+    elseif is_excluded[id] then
+      fail("--fill: broker %s is also in --exclude, so it can take no replicas", id)
     end
   end
   local has_changes = o.drain or o.replicas
@@ -92,12 +95,13 @@ return function(fleet, o, replaces_dead)
     members[i] = { id = broker.id, kind = "broker", tags = broker.tags, status = broker.is_down and "dead" or nil }
   end
   local brokers = spec.cluster{ members = members }
+  local is_excluded = text.set_of(selectors.select(brokers, o.exclude))
   local request = { drained = selectors.select(brokers, concat(o.drain, replaces_dead and dead or nil)),
     failed = selectors.select(brokers, o.fail), stopped = selectors.select(brokers, o.stop),
     restarted = selectors.select(brokers, concat(o.restart, o.crash)),
-    is_accepted = text.set_of(o.accept or {}),
+    is_accepted = text.set_of(o.accept or {}), is_excluded = is_excluded,
     is_drained = {}, counts = read_counts(fleet, o.replicas), min_in_sync = o["min-in-sync"],
-    minimal = (o.minimal or o.goal or o.fill) and read_minimal(o, brokers) or nil }
+    minimal = (o.minimal or o.goal or o.fill) and read_minimal(o, brokers, is_excluded) or nil }
   for _, id in ipairs(request.drained) do
     request.is_drained[id] = true
   end

@@ -19,19 +19,11 @@ local rule_guard = {}
 local UNBROKEN = { count = 0, listed = 0, partitions = {} }
 
 ---@param run veena.KafkaRun
----@param changes veena.KafkaChange[] those that have been made
----@param topics? veena.KafkaTopic[] only these are examined
+---@param view veena.KafkaLayout
+---@param outdated? veena.KafkaPartition[] as for Model:show
 ---@return table<string, veena.KafkaViolation> by rule
-local function audit(run, changes, topics)
-  local plan = run.model.plan
-  local view = plan:layout_with(changes, plan.is_up, true)
-  local cluster
-  if topics then
-    cluster = run.model:build(view, topics)
-  else
-    cluster = run.model:show(view)
-  end
-  local violations, lines = spec.audit(run.policies, cluster, true)
+local function audit(run, view, outdated)
+  local violations, lines = spec.audit(run.policies, run.model:show(view, outdated), true)
   local by_rule = {}
   for _, violation in ipairs(violations) do
     by_rule[violation.goal] = { count = violation.partitions, listed = 0, partitions = {} }
@@ -81,70 +73,70 @@ local function find_new_violation(batch, found, first, last)
   return nil
 end
 
----Returns the topics that the batch leaves partly changed. Under rules within a topic, only these can have a new
----violation: any other is as it was after the last batch, which was accepted, or as it is after the whole plan.
----@param model veena.KafkaModel
----@param batch veena.KafkaChange[]
----@param remaining table<string, integer> by topic, the changes that no accepted batch has
----@return veena.KafkaTopic[]
-local function list_unfinished_topics(model, batch, remaining)
-  local taken = {}
-  for _, change in ipairs(batch) do
-    local name = change.partition.topic
-    taken[name] = (taken[name] or 0) + 1
-  end
-  local topics = {}
-  for _, name in ipairs(maps.sorted_keys(taken)) do
-    if taken[name] < remaining[name] then
-      table.insert(topics, model.topic_of[name])
-    end
-  end
-  return topics
-end
+---The built-in rules concern one partition each. A partition changes only once, so no batch can break them.
+---@type veena.RuleGuard
+rule_guard.NO_RULES = { find = function() end, accept = function() end }
 
 ---@param run veena.KafkaRun
----@param scope veena.RuleScope
 ---@return veena.RuleGuard
-function rule_guard.new(run, scope)
-  if scope == "partition" then -- Each partition changes once, so no batch can break such a rule.
-    return { find = function() end, accept = function() end }
-  end
-  local all = run.model.plan.changes
-  local done = {}
-  local remaining = {}
+function rule_guard.new(run)
+  local plan = run.model.plan
+  local view = plan:layout_with({}, plan.is_up, true) -- with the accepted batches, and the one that was tried last
+  local tried = {}
+  local is_shown = false -- The model has that layout.
+  local remaining = #plan.changes
   local accepted = 0
   local first, last
-  for _, change in ipairs(all) do
-    local name = change.partition.topic
-    remaining[name] = (remaining[name] or 0) + 1
-  end
   progress.begin("checking", "batches")
 
-  local function find(batch)
-    local topics
-    if scope == "topic" then
-      topics = list_unfinished_topics(run.model, batch, remaining)
+  ---A plan can have thousands of batches, so this touches only the partitions of two of them.
+  ---@param batch veena.KafkaChange[]
+  ---@return veena.KafkaPartition[] outdated
+  local function replace_tried(batch)
+    local outdated = {}
+    local was_tried = {}
+    for _, change in ipairs(tried) do
+      was_tried[change] = true
+      view.replicas[change.partition] = nil
     end
-    if #done + #batch == #all or topics and not topics[1] then
+    for _, change in ipairs(batch) do
+      view.replicas[change.partition] = change.replicas
+      if not was_tried[change] then
+        table.insert(outdated, change.partition)
+      end
+    end
+    for _, change in ipairs(tried) do
+      if not view.replicas[change.partition] then
+        table.insert(outdated, change.partition)
+      end
+    end
+    tried = batch
+    return outdated
+  end
+
+  local function find(batch)
+    if #batch == remaining then
       return nil
     end
-    local changes = table.move(batch, 1, #batch, #done + 1, table.move(done, 1, #done, 1, {}))
-    local found = audit(run, changes, topics)
+    local outdated = replace_tried(batch)
+    local found = audit(run, view, is_shown and outdated or nil)
+    is_shown = true
     if not next(found) then
       return nil
-    elseif topics or not first then
-      first = audit(run, {}, topics)
-      last = audit(run, all, topics)
+    elseif not first then
+      first = audit(run, plan:layout_with({}, plan.is_up, true))
+      last = audit(run, plan:layout_with(plan.changes, plan.is_up, true))
+      is_shown = false
     end
     return find_new_violation(batch, found, first, last)
   end
 
   local function accept(batch)
-    for _, change in ipairs(batch) do
-      local name = change.partition.topic
-      remaining[name] = remaining[name] - 1
-      table.insert(done, change)
+    if replace_tried(batch)[1] then
+      is_shown = false
     end
+    tried = {}
+    remaining = remaining - #batch
     accepted = accepted + 1
     progress.show(accepted, 0)
   end

@@ -415,7 +415,8 @@ describe("veena simulate without a server", function()
 		assert.matches("t/5%s+1%s+3", simulate("Current partition replica assignment\r\n" .. KAFKA:gsub("%s", "") ..
 			'\r\n\r\nProposed partition reassignment configuration\r\n{"partitions":[]}\r\n', "1 a\n2 a\n3 b"))
 		assert.matches("with %-%-members", sh("veena simulate --from in.json", 1))
-		assert.matches("warning: t: .* 1 of 2 partitions are raised to 3", simulate(KAFKA:gsub("3,1", "3,1,2"), "1\n2\n3"))
+		assert.matches("warning: t: the replica counts differ.* 1 of 2 partitions to 3 replicas, add %-%-replicas t=3",
+			simulate(KAFKA:gsub("3,1", "3,1,2"), "1\n2\n3"))
 		assert.matches("broker 3 has a replica of t/9 but is not in the list", simulate(KAFKA, "1 a\n2 a"))
 		assert.matches("t/5 is listed twice", simulate(KAFKA:gsub(":9", ":5"), "1\n2\n3", 1))
 	end)

@@ -1,5 +1,5 @@
--- The Kafka planner's shortcuts change no answer. It keeps one cluster for all the layouts that it examines, and checks
--- rules within a topic only on the topics of a batch. The reference builds and audits a whole new cluster each time.
+-- The Kafka planner's shortcuts change no answer. It keeps one cluster for all the layouts that it examines.
+-- The reference builds and audits a whole new cluster each time.
 
 local harness = require "cluster.harness"
 local json = require "dkjson"
@@ -8,26 +8,23 @@ local planner = require "cluster.kafka_planner"
 
 local case = planner.case
 
--- Runs the command as it is, as the reference, or without any check of the batches. Prints the rules' scope and the
--- number of whole clusters that it has built after the simulation.
+-- Runs the command as it is, as the reference, or without any check of the batches. Prints the number of clusters that
+-- it has built after the simulation.
 local DRIVER = [[
 local controller = require "veena.spec.controller"
 local layout = require "veena.kafka.layout"
-local rule_scope = require "veena.kafka.rule_scope"
+local rule_guard = require "veena.kafka.rule_guard"
 local mode, options = os.getenv("MODE"), require("veena.json").decode(os.getenv("OPTIONS"))
-local describe, find_scope, builds, scope = layout.describe, rule_scope.find, -1, nil
-function layout.describe(fleet, view, topics)
-  if not topics then builds = builds + 1 end
-  return describe(fleet, view, topics)
+local describe, builds = layout.describe, -1
+function layout.describe(...)
+  builds = builds + 1
+  return describe(...)
 end
-function rule_scope.find(...)
-  scope = ({ reference = "cluster", unchecked = "partition" })[mode] or find_scope(...)
-  return scope
-end
+if mode == "unchecked" then rule_guard.new = function() return rule_guard.NO_RULES end end
 if mode == "reference" then controller.reassign = error end
 local command = require "veena.commands.simulate"
 command.run(nil, { options = options, args = { "layout.lua" }, global = { json = true } })
-io.stderr:write(("\nscope %s, %d builds\n"):format(scope, builds))
+io.stderr:write(("\n%d builds\n"):format(builds))
 ]]
 
 -- The first goal displaces a fifth of the replicas, so that brokers both lose and gain some.
@@ -37,11 +34,12 @@ return require("shipped.layout").with({ name = "shuffle", forbids = function(_, 
 end }, { name = "limit", forbids = function(plan, p, m) return %s end })]]
 
 local RULES = {
-	{ scope = "topic", forbids = "false", set = { "max_per_broker=3" } },
-	{ scope = "topic", forbids = "plan:count(m, p.topic) >= 3" },
-	{ scope = "cluster", forbids = "m.replicas >= 10" },
-	{ scope = "cluster", forbids = 'plan:count(m, p.topic) + plan:count(m, "t") >= 6' },
-	{ scope = "cluster", forbids = "(m.stats.bytes or 0) > 10200" },
+	{ forbids = "false", set = { "max_per_broker=3" } },
+	{ forbids = "plan:count(m, p.topic) >= 3" },
+	{ forbids = "m.replicas >= 10" },
+	{ forbids = 'plan:count(m, p.topic) + plan:count(m, "t") >= 6' },
+	{ forbids = "(m.stats.bytes or 0) > 10200" },
+	{ forbids = "m[('sacilper'):reverse()] >= 10" },
 }
 local REQUESTS = { {}, { drain = { "1" } }, { replicas = { "tt=2", "single=2" } }, { add = 1, restart = { "3" } },
 	{ replicas = { "ttt=1" }, drain = { "2" } }, { fail = { "4" }, drain = { "4" } } }
@@ -61,13 +59,12 @@ local function save_random_cluster(sh, seed)
 	return down > 0
 end
 
--- Returns the report and the batches, the scope, and the number of builds.
+-- Returns the report and the batches, and the number of builds.
 local function run(sh, mode, options)
 	local output = sh:ok(("MODE=%s OPTIONS='%s' veena run driver.lua 2>&1 >report"):format(mode, json.encode(options)))
 	local result = { report = assert(json.decode(harness.read(sh.c.dir .. "/report"))), batches = {} }
 	for i, batch in ipairs(result.report.batches) do result.batches[i] = harness.read(sh.c.dir .. "/" .. batch.file) end
-	local scope, builds = output:match("\nscope (%a+), (%d+) builds")
-	return result, scope, tonumber(builds)
+	return result, tonumber(output:match("\n(%d+) builds"))
 end
 
 describe("the rules of a plan for Kafka", function()
@@ -82,9 +79,8 @@ describe("the rules of a plan for Kafka", function()
 				local options = { from = "topics", members = "brokers", sizes = "sizes", batches = "b", set = rule.set,
 					["batch-moves"] = 1 + round % 2, passes = 40 }
 				for name, value in pairs(REQUESTS[round % #REQUESTS + 1]) do options[name] = value end
-				local result, scope, builds = run(sh, "usual", options)
+				local result, builds = run(sh, "usual", options)
 				assert.same(run(sh, "reference", options), result, "seed " .. seed)
-				assert(scope == rule.scope or not result.report.converged, scope)
 				assert(builds == 0 or has_dead_broker or options.fail or options.restart, "seed " .. seed)
 				if reordered == 0 and table.concat(run(sh, "unchecked", options).batches) ~= table.concat(result.batches) then
 					reordered = seed
@@ -93,24 +89,6 @@ describe("the rules of a plan for Kafka", function()
 			assert(reordered > 0, "the rule has held back no change, so the comparison shows nothing")
 		end)
 	end
-
-	case("count as rules of the whole cluster if they may name another topic", function(sh)
-		sh:write("scope.lua", [[
-			local source = os.getenv("SOURCE")
-			print(require("veena.kafka.rule_scope").find({ layout = { source = source, lib = { a = os.getenv("LIB") } } },
-				{ layout = { [os.getenv("SET")] = "1" } }))]])
-		local COUNT = "plan:count(m, p.topic)"
-		for _, form in ipairs {
-			{ "topic", COUNT }, { "topic", "plan:leads(m, p.topic) + #p.members" },
-			{ "cluster", "plan:count(m, name)" }, { "cluster", "plan:count(m, p.topic .. '-copy')" },
-			{ "cluster", COUNT, lib = "return { topic = 'orders' }" }, { "cluster", "p.topic, x = 'a', 1; " .. COUNT },
-			{ "cluster", COUNT .. " + m.leads" }, { "cluster", COUNT .. " + plan:topic('a').partitions" },
-			{ "cluster", COUNT, set = "keep_apart" },
-		} do
-			assert.equal(form[1] .. "\n", sh:ok(('SOURCE="%s" LIB="%s" SET=%s veena run scope.lua')
-				:format(form[2], form.lib or "", form.set or "mine")), form[2])
-		end
-	end)
 
 	case("see the labels of the request in the report", function(sh)
 		planner.save(sh, planner.rows_of("1,2", "2,1"), "1 a\n2 b\n3 b")

@@ -276,7 +276,8 @@ function kafka.show_commands(plan, o, report)
     return
   end
   print("\n# BOOTSTRAP is a broker's HOST:PORT, and THROTTLE the bytes per second that a broker may copy.")
-  print("# Repeat each --verify until every partition is complete. That also removes the throttle.")
+  print("# Repeat each --verify until every partition is complete. That also removes all throttles, so the")
+  print("# commands before and after it save and restore the standing ones.")
   io.write(script.format(plan, report.batches))
   if o.batches then
     print("\n# To run all of this: sh " .. output.clean(report.batches[1].file:match("^(.*)/")) .. "/run.sh")

@@ -221,7 +221,7 @@ local function read_description(content, warn)
     end
     if topic then -- A heading may be long, because a throttle lists replicas in a setting.
       local unknown
-      settings[topic], unknown = read_settings(line:match("Configs:(.*)") or "", number)
+      settings[topic], unknown = read_settings(line, number)
       for _, name in ipairs(unknown) do
         note_unknown(unknown_settings, name, topic)
       end

@@ -1,6 +1,8 @@
 -- Kafka's commands for a plan: as a list to read, and as a script that runs them.
 
+local FRAME = require "veena.kafka.script_frame"
 local FUNCTIONS = require "veena.kafka.script_functions"
+local THROTTLES = require "veena.kafka.script_throttles"
 local files = require "veena.files"
 local format_bytes = require "veena.format_bytes"
 local reassignment = require "veena.kafka.reassignment"
@@ -24,42 +26,72 @@ local function join_sorted(set)
   return table.concat(keys, " ")
 end
 
--- The option --throttle configures every broker of the changed partitions, and times out if one is down. These commands
--- set the same throttle on the others, and --verify removes it likewise.
-local function throttle_by_hand(plan, changes)
-  local numbers, ids, topics = reassignment.number_brokers(plan.brokers), {}, {}
-  for _, change in ipairs(changes) do
-    for _, id in ipairs(change.added) do
-      ids[numbers[id]], ids[numbers[change.source]], topics[change.partition.topic] = true, true, true
-    end
-  end
-  local function alter(entity_type, names, setting)
-    return { runner = "start", names = join_sorted(names), line = ('kafka-configs.sh %s --alter --entity-type %s ' ..
-      '--entity-name "$name" --add-config "leader.replication.throttled.%s,follower.replication.throttled.%s"')
-      :format(SERVER, entity_type, setting, setting) }
-  end
-  return { alter("brokers", ids, "rate=$THROTTLE"), alter("topics", topics, "replicas=*") }
-end
+---The brokers and topics whose throttles a batch overwrites, each as a list of words.
+---@class veena.KafkaThrottled
+---@field brokers string
+---@field topics string
+---@field is_by_hand boolean
 
-local function examine(plan, changes)
-  local copies, leaves_down_broker = false, false
+-- The option --throttle configures every broker of the changed partitions, and times out if one is down. In that case,
+-- the commands set the same throttle by hand, on the brokers that copy.
+---@param plan veena.KafkaPlan
+---@param changes veena.KafkaChange[]
+---@return veena.KafkaThrottled? nil if nothing is copied
+local function find_throttled(plan, changes)
+  local copies = false
+  local is_by_hand = false
   for _, change in ipairs(changes) do
     copies = copies or change.added[1] ~= nil
     for _, id in ipairs(change.removed) do
-      leaves_down_broker = leaves_down_broker or not plan.is_up[id]
+      is_by_hand = is_by_hand or not plan.is_up[id]
     end
   end
-  return copies, leaves_down_broker
+  if not copies then
+    return nil
+  end
+  local numbers = reassignment.number_brokers(plan.brokers)
+  local brokers = {}
+  local topics = {}
+  for _, change in ipairs(changes) do
+    if change.added[1] or not is_by_hand then
+      topics[change.partition.topic] = true
+      local holders = is_by_hand and { change.source } or change.partition.replicas
+      for _, ids in ipairs{ holders, change.added } do
+        for _, id in ipairs(ids) do
+          brokers[numbers[id]] = true
+        end
+      end
+    end
+  end
+  return { brokers = join_sorted(brokers), topics = join_sorted(topics), is_by_hand = is_by_hand }
 end
 
+---@return veena.KafkaCommand
+local function throttle_by_hand(entity_type, names, setting)
+  return { runner = "start", names = names, line = ('kafka-configs.sh %s --alter --entity-type %s ' ..
+    '--entity-name "$name" --add-config "leader.replication.throttled.%s,follower.replication.throttled.%s"')
+    :format(SERVER, entity_type, setting, setting) }
+end
+
+local function quote_path(path)
+  return path:find("^[%w_./-]+$") and path or files.quoted(path)
+end
+
+---@param throttled? veena.KafkaThrottled
+---@param path string
 ---@return veena.KafkaCommand[]
-local function build_commands(plan, changes, path)
-  local file = path:find("^[%w_./-]+$") and path or files.quoted(path)
+local function build_commands(throttled, path)
+  local file = quote_path(path)
   local reassign = ("kafka-reassign-partitions.sh %s --reassignment-json-file %s"):format(SERVER, file)
-  local copies, leaves_down_broker = examine(plan, changes)
-  local commands = copies and leaves_down_broker and throttle_by_hand(plan, changes) or {}
-  local throttle = copies and not leaves_down_broker and ' --throttle "$THROTTLE"' or ""
-  table.insert(commands, { runner = "start", line = reassign .. " --execute" .. throttle })
+  local commands = {}
+  local execute = reassign .. " --execute"
+  if throttled and throttled.is_by_hand then
+    table.insert(commands, throttle_by_hand("brokers", throttled.brokers, "rate=$THROTTLE"))
+    table.insert(commands, throttle_by_hand("topics", throttled.topics, "replicas=*"))
+  elseif throttled then
+    execute = execute .. ' --throttle "$THROTTLE"'
+  end
+  table.insert(commands, { runner = "start", line = execute })
   table.insert(commands, { runner = "await", line = reassign .. " --verify" })
   table.insert(commands, { runner = "elect",
     line = ("kafka-leader-election.sh %s --election-type preferred --path-to-json-file %s"):format(SERVER, file) })
@@ -76,33 +108,89 @@ local function format_command(command, prefix)
   return prefix .. command.line
 end
 
----Returns the shell commands that execute a file with a throttle, verify it, and elect the preferred leaders.
+-- Turns the output of `kafka-configs --describe` into one line of options for each throttle. The cluster's default is
+-- left out, because --verify does not remove it.
+local LIST_THROTTLES = [[awk '/configs for/ { entity = /^Dynamic/ ? $4 "s --entity-name " $5 : "" } ]] ..
+  [[entity && $1 ~ /throttled|log.dirs.io/ { sub(/=/, "=[", $1); print entity, "--add-config", $1 "]" }']]
+
+---Typed commands cannot rely on the script, which --out does not write. They let --verify remove all throttles, and
+---then add the standing ones again. An existing file is kept, since a second attempt would find the batch's throttle.
+---@param throttled veena.KafkaThrottled
+---@param path string
+---@return string save
+---@return string restore
+local function preserve_throttles(throttled, path)
+  local file = quote_path(path .. ".throttles")
+  local describe = ("kafka-configs.sh %s --describe --entity-type"):format(SERVER)
+  local save = ('[ -e %s ] || { standing=$(%s brokers && for name in %s; do %s topics --entity-name "$name" ' ..
+    '|| exit; done) && echo "$standing" >%s; }'):format(file, describe, throttled.topics, describe, file)
+  local restore = ("%s %s | xargs -r -L 1 kafka-configs.sh %s --alter --entity-type && rm %s")
+    :format(LIST_THROTTLES, file, SERVER, file)
+  return save, restore
+end
+
+---Returns the shell commands that execute a file with a throttle, verify it, and elect the preferred leaders. They
+---leave the standing throttles as they were.
 ---@param plan veena.KafkaPlan
 ---@param changes veena.KafkaChange[] those in the file
 ---@param path string
 ---@return string[]
 function script.list_commands(plan, changes, path)
+  local throttled = find_throttled(plan, changes)
   local lines = {}
-  for i, command in ipairs(build_commands(plan, changes, path)) do
-    lines[i] = format_command(command, "")
+  for _, command in ipairs(build_commands(throttled, path)) do
+    local line = format_command(command, "")
+    if command.runner ~= "await" then
+      table.insert(lines, line)
+    elseif throttled then
+      local save, restore = preserve_throttles(throttled, path)
+      table.insert(lines, 1, save)
+      table.insert(lines, line)
+      table.insert(lines, restore)
+    else
+      table.insert(lines, line .. " --preserve-throttles")
+    end
   end
   return lines
 end
 
----Returns the same commands for the script, which first checks how far the batch has come. The script has its own
----list of the former replicas, so it also runs in a copy without subfolders, such as a Kubernetes ConfigMap.
+---Returns a topic's line in the format of the script's variable $topics.
+---@param p veena.KafkaPartition
+---@return string
+local function format_topic(p)
+  local throttles = p.settings.throttles or {}
+  local function bracket(list)
+    return list and "[" .. list .. "]" or "-"
+  end
+  return ("\ttopics %s %s %s %s"):format(p.topic, p.settings.id or "-", bracket(throttles.leader),
+    bracket(throttles.follower))
+end
+
+---Returns the commands for the script, which first checks how far the batch has come. The script has its own list of
+---the former replicas, so it also runs in a copy without subfolders, such as a Kubernetes ConfigMap.
 ---@param plan veena.KafkaPlan
 ---@param changes veena.KafkaChange[]
 ---@param path string
 ---@return string[]
 function script.list_steps(plan, changes, path)
   local lines = { ("check %s '"):format(path) }
+  local topic_lines = {}
+  local is_listed = {}
   for _, change in ipairs(changes) do
     local p = change.partition
     table.insert(lines, ("\t%s %s"):format(text.log_name_of(p), table.concat(p.replicas, ",")))
+    if not is_listed[p.topic] then
+      is_listed[p.topic] = true
+      table.insert(topic_lines, format_topic(p))
+    end
   end
-  table.insert(lines, "'")
-  for _, command in ipairs(build_commands(plan, changes, path)) do
+  table.insert(lines, ("' '\n%s\n'"):format(table.concat(topic_lines, "\n")))
+  local throttled = find_throttled(plan, changes)
+  if throttled then
+    table.insert(lines, ("save_throttles '%s' '%s' '%s'"):format(throttled.brokers, throttled.topics,
+      throttled.is_by_hand and "[*]" or ""))
+  end
+  for _, command in ipairs(build_commands(throttled, path)) do
     table.insert(lines, format_command(command, command.runner .. " "))
   end
   return lines
@@ -133,7 +221,8 @@ end
 ---@param batches table[] as in the report, but with the commands for the script
 ---@return string
 function script.build(plan, batches)
-  return FUNCTIONS .. script.format(plan, batches)
+  local finish = ("\nfinish '%s'\n"):format(table.concat(plan.request.drained, " "))
+  return FRAME .. THROTTLES .. FUNCTIONS .. script.format(plan, batches) .. finish
 end
 
 return script

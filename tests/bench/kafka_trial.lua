@@ -1,5 +1,6 @@
 -- Try the Kafka planner on a real Kafka: its predictions of failures, the guide under load, and run.sh.
--- PART=guide or PART=script runs only that part, each of which has its own Kafka.
+-- PART=guide, script or zookeeper runs only that part, each of which has its own Kafka. The last is the script's part
+-- on Kafka 3 with ZooKeeper.
 -- With CAPTURE=DIR, Kafka's outputs are kept as the fixtures of tests/cluster/specs/simulate/kafka_plans_spec.lua.
 
 local harness = require "cluster.harness"
@@ -17,6 +18,8 @@ local TOOLS = { topics = "org.apache.kafka.tools.TopicCommand", cluster = "org.a
 	["reassign-partitions"] = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
 	["leader-election"] = "org.apache.kafka.tools.LeaderElectionCommand",
 	["producer-perf-test"] = "org.apache.kafka.tools.ProducerPerformance" }
+local OLD_TOOLS = { configs = "kafka.admin.ConfigCommand",
+	["broker-api-versions"] = "kafka.admin.BrokerApiVersionsCommand" }
 local TOPICS = {
 	orders = "--partitions 9 --replication-factor 3", payments = "--partitions 6 --replication-factor 3",
 	logs = "--partitions 9 --replication-factor 2",
@@ -26,6 +29,7 @@ local TOPICS = {
 local FAILURES = { { "1" }, { "rack=b" }, { "4", "2", "3" } }
 
 local c, cluster
+local peer -- the folder with Kafka's libraries: "kafka", or "kafka3"
 
 local function execute(command)
 	local out = c.dir .. "/out"
@@ -36,11 +40,15 @@ end
 local function topics(options) return execute('kafka-topics.sh --bootstrap-server "$BOOTSTRAP" ' .. options) end
 
 local function install_tools()
-	local classes = execute(("realpath %s/%s/kafka"):format(os.getenv("PWD"), PEERS)):match("[^\n]+")
+	local classes = execute(("realpath %s/%s/%s"):format(os.getenv("PWD"), PEERS, peer)):match("[^\n]+")
 	execute(("mkdir bin && ln -s %s/%s bin/"):format(os.getenv("PWD"), VEENA))
-	for name, class in pairs(TOOLS) do
+	local tools = {}
+	for _, list in ipairs { TOOLS, peer == "kafka3" and OLD_TOOLS or nil } do
+		for name, class in pairs(list) do tools[name] = class end
+	end
+	for name, class in pairs(tools) do
 		local path = ("%s/bin/kafka-%s.sh"):format(c.dir, name)
-		local script = "#!/bin/sh\nunset _JAVA_OPTIONS\nexec java -XX:TieredStopAtLevel=1 " ..
+		local script = "#!/bin/sh\nunset _JAVA_OPTIONS\nexec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256M " ..
 			"-Dlog4j2.level=OFF -cp '%s/*' %s \"$@\"\n"
 		assert(io.open(path, "w")):write(script:format(classes, class)):close()
 	end
@@ -57,6 +65,10 @@ end
 
 local function await_brokers(fenced, unfenced)
 	await("the brokers", function()
+		if peer == "kafka3" then
+			local ok, list = pcall(execute, 'kafka-broker-api-versions.sh --bootstrap-server "$BOOTSTRAP"')
+			return ok and select(2, list:gsub("%(id: ", "")) == unfenced
+		end
 		local ok, list = pcall(execute,
 			'kafka-cluster.sh list-endpoints --bootstrap-server "$BOOTSTRAP" --include-fenced-brokers')
 		return ok and select(2, list:gsub(" fenced", "")) == fenced and select(2, list:gsub("unfenced", "")) == unfenced
@@ -122,6 +134,10 @@ local function follow_guide(section)
 	for _, step in ipairs(page.steps("docs/kafka.md")) do
 		if step.section == section then
 			local command = step.command
+			if peer == "kafka3" then
+				command = command:gsub("kafka%-cluster.sh list%-endpoints(.-) %-%-include%-fenced%-brokers",
+					"kafka-broker-api-versions.sh%1")
+			end
 			if command:find("^%w+%(%)") then assert(io.open(c.dir .. "/functions", "w")):write(command):close() end
 			local output = execute(command)
 			if command:find("^plan ") then print(("$ %s\n%s"):format(command, output)) end
@@ -154,7 +170,7 @@ local function reassign(file)
 	local tool = 'kafka-reassign-partitions.sh --bootstrap-server "$BOOTSTRAP" --reassignment-json-file ' .. file
 	execute(tool .. " --execute")
 	await(file, function()
-		local output = execute(tool .. " --verify")
+		local output = execute(tool .. " --verify --preserve-throttles")
 		return not output:find("in progress") and not output:find("rather than")
 	end)
 end
@@ -194,42 +210,155 @@ local function try_second_run(dir)
 	await("the script to wait", function() return output():find("in progress") or output():find("status") end)
 	execute(tool .. " --additional --throttle 50000000")
 	await("the script to end", function() return output():find("status") end)
-	assert(output():find("^in progress") and output():find("status 0"), output())
+	assert(output():find("^warning: batch%-001.json was throttled by hand[^\n]*\n[^\n]*\nin progress"), output())
+	assert(output():find("status 0"), output())
 	check_result(dir)
 	local ok, again = run_script(dir)
 	assert(ok and again:find("002.json is already complete") and not again:find("reassignment"), again)
 	print("ok  a second run continues a batch in progress, and a third starts none")
 end
 
-local function start_kafka(brokers)
+local function start_kafka(brokers, start)
 	terminal.open(c.dir, "LC_ALL=C")
 	install_tools()
-	cluster = kafka.start_real(c, RACKS, brokers)
+	cluster = start()
 	execute("export BOOTSTRAP=" .. table.concat(cluster.addresses, ",", 1, brokers))
 	await_brokers(0, brokers)
 end
 
 local function produce(topic, records)
-	execute(('kafka-producer-perf-test.sh --bootstrap-server "$BOOTSTRAP" --topic %s --num-records %d ' ..
-		"--record-size 1000 --throughput -1"):format(topic, records))
+	local server = peer == "kafka3" and "--producer-props bootstrap.servers=" or "--bootstrap-server "
+	execute(('kafka-producer-perf-test.sh %s"$BOOTSTRAP" --topic %s --num-records %d --record-size 1000 ' ..
+		"--throughput -1"):format(server, topic, records))
+end
+
+local function configure(entity_type, name, options)
+	execute(('kafka-configs.sh --bootstrap-server "$BOOTSTRAP" --alter --entity-type %s --entity-name %s %s')
+		:format(entity_type, name, options))
+end
+
+-- Returns the settings of the brokers and of the topic `kept`, in a fixed order.
+local function read_settings()
+	local describe = 'kafka-configs.sh --bootstrap-server "$BOOTSTRAP" --describe --entity-type '
+	return execute(("{ %s brokers; %s topics --entity-name kept; } | awk '/configs for/ { name = $5 } " ..
+		"/sensitive=/ { print name, $1 }' | sort"):format(describe, describe))
+end
+
+local function check_settings(standing, what)
+	local found = read_settings()
+	assert(found == standing, ("%s: the settings were\n%s\nand are\n%s"):format(what, standing, found))
+	print("ok  the standing throttles survive " .. what)
+end
+
+-- Starts the script with a throttle that holds its batch back. Returns a function that awaits a text in its output.
+local function start_slow_script(dir)
+	execute(("(THROTTLE=1000 sh %s/run.sh & echo $! >pid; wait $! && echo status 0 || echo status $?) >slow.txt 2>&1 &")
+		:format(dir))
+	return function(text)
+		local output
+		await(text, function()
+			output = harness.read(c.dir .. "/slow.txt")
+			return output:find(text, 1, true) or output:find("status %d")
+		end)
+		return assert(output:find(text, 1, true) and output, output)
+	end
+end
+
+-- Topics are deleted before and during the batch, and one is created again. The script is stopped once on the way.
+local function try_deleted_topics(standing)
+	for _, name in ipairs { "early", "late", "reborn" } do topics("--create --replica-assignment 3:1 --topic " .. name) end
+	produce("late", 40000)
+	execute("plan --drain 3 --minimal --strict --batches untidy")
+	topics("--delete --topic 'early|reborn'")
+	await("the topic's name", function() return pcall(topics, "--create --replica-assignment 3:1 --topic reborn") end)
+	local await_output = start_slow_script("untidy")
+	await_output("in progress")
+	execute('kill "$(cat pid)"')
+	local output = await_output("status 143")
+	assert(output:find("In flight: batch%-001.json.*Throttle still set on: topic"), output)
+	assert(read_settings():find("rate=1000\n"), "the running batch has lost its throttle")
+	print("ok  an interrupted batch keeps its throttle")
+
+	await_output = start_slow_script("untidy")
+	await_output("in progress")
+	topics("--delete --topic late")
+	for id = 1, 3 do
+		configure("brokers", id, "--add-config leader.replication.throttled.rate=50000000," ..
+			"follower.replication.throttled.rate=50000000")
+	end
+	output = await_output("status 1")
+	print((output:gsub("in progress: %d+\n", ""):gsub("[^\n]+", "    %0")))
+	assert(output:find("Broker 3 still has 1 of its replicas, such as one of the topic reborn"), output)
+	assert(output:find("Skipped topics:[^\n]* early") and output:find("No throttle of this script is set"), output)
+	-- With ZooKeeper, Kafka may complete the reassignment before it deletes the topic.
+	assert(peer == "kafka3" or output:find("Skipped topics:[^\n]* late"), output)
+	print("ok  deleted topics are skipped, and the one that was created again is not moved")
+	check_settings(standing, "an interruption and a second run")
+	topics("--delete --topic reborn")
+end
+
+-- Kafka refuses a replica for a cordoned broker only after its tool has set the throttle.
+local function try_refused_batch(standing)
+	execute("plan --drain 2 --minimal --strict --batches refused")
+	configure("brokers", 3, "--add-config 'cordoned.log.dirs=*'")
+	local ok, output = run_script("refused")
+	assert(not ok and output:find("could not be started.*No throttle of this script is set"), output)
+	configure("brokers", 3, "--delete-config cordoned.log.dirs")
+	check_settings(standing, "a refused batch")
+end
+
+local function try_printed_commands(standing)
+	local report = json.decode(execute("plan --drain 2 --minimal --strict --json --batches typed 2>/dev/null"))
+	for _, command in ipairs(report.batches[1].commands) do
+		await(command, function() return not execute("THROTTLE=50000000; " .. command):find("in progress") end)
+	end
+	assert(not topics("--describe"):find("Replicas: [%d,]*2"), "broker 2 is not drained")
+	check_settings(standing, "the printed commands")
+	reassign("typed/undo/before-001.json")
+	check_settings(standing, "a rollback")
+end
+
+-- The script sets the throttle by hand if a broker of the batch is down.
+local function try_dead_broker(standing)
+	cluster.brokers[2]:kill()
+	await_brokers(1, 2)
+	execute("plan --drain 2 --minimal --strict --batches dead")
+	assert(run_script("dead"))
+	check_settings(standing, "the drain of a dead broker")
+end
+
+local function try_untidy_cluster()
+	topics("--create --topic kept --replica-assignment 3:1,1:3 --config 'follower.replication.throttled.replicas=*' " ..
+		"--config leader.replication.throttled.replicas=0:1,1:1")
+	configure("brokers", 1, "--add-config leader.replication.throttled.rate=90000000," ..
+		"replica.alter.log.dirs.io.max.bytes.per.second=80000000")
+	configure("brokers", 3, "--add-config follower.replication.throttled.rate=70000000")
+	local standing = read_settings()
+	assert(select(2, standing:gsub("throttled", "")) == 4, standing)
+	try_deleted_topics(standing)
+	if peer == "kafka" then try_refused_batch(standing) end
+	try_printed_commands(standing)
+	try_dead_broker(standing)
 end
 
 local function try_script()
-	start_kafka(4)
-	topics("--create --topic events --replica-assignment 4:2:3,2:3:4,3:4:2")
-	produce("events", 20000) -- A throttle holds back only a partition that needs several fetches.
+	start_kafka(3, function() return kafka.start_small(c, { "a", "b", "c" }, peer) end)
+	topics("--create --topic events --replica-assignment 3:1,1:3,3:1")
+	produce("events", 60000) -- A throttle holds back only a partition that needs several fetches.
 	follow_guide("Save the cluster's state")
 	local before = read_replicas()
-	execute("plan --drain 4 --minimal --strict --batches drain --batch-moves 2")
+	execute("plan --drain 3 --minimal --strict --batches drain --batch-moves 2")
 	try_second_run("drain")
 	for file in execute("ls -r drain/undo/*.json"):gmatch("%S+") do reassign(file) end
 	assert(read_replicas() == before, "the files in undo have not restored the replicas")
 	print("ok  the files in undo restore the former replicas")
 	try_stale_plan("drain")
+	topics("--delete --topic events")
+	try_untidy_cluster()
 end
 
 local function try_guide()
-	start_kafka(6)
+	start_kafka(6, function() return kafka.start_real(c, RACKS, 6) end)
 	local records = 1000
 	for name, options in pairs(TOPICS) do
 		topics(("--create --topic %s %s"):format(name, options))
@@ -264,9 +393,10 @@ local function try_guide()
 end
 
 io.stdout:setvbuf("line")
-local PARTS, PART = { script = try_script, guide = try_guide }, os.getenv("PART") or ""
-for name in (PART ~= "" and PART or "script guide"):gmatch("%S+") do
+local PARTS, PART = { script = try_script, zookeeper = try_script, guide = try_guide }, os.getenv("PART") or ""
+for name in (PART ~= "" and PART or "script zookeeper guide"):gmatch("%S+") do
 	local part = assert(PARTS[name], "no such part: " .. name)
+	peer = name == "zookeeper" and "kafka3" or "kafka"
 	c = harness.new { dir = PEERS, nodes = 1 }
 	local ok, problem = pcall(tasks.run, part)
 	c:close()

@@ -95,6 +95,42 @@ function kafka.start_real(c, racks, count)
 	return cluster
 end
 
+local SMALL = "-Xmx400M -XX:+UseSerialGC -Dlog4j2.level=WARN "
+
+-- Starts a broker in each rack, and one controller. That is ZooKeeper if `peer` is "kafka3". The result has the
+-- `brokers` and `addresses` by id.
+function kafka.start_small(c, racks, peer)
+	local ports, cluster = harness.proc.free_ports(1 + #racks), { brokers = {}, addresses = {} }
+	local function start(id, port, settings)
+		local path = jvm.write(("%s/kafka-%d.properties"):format(c.dir, id),
+			("log.dirs=%s/kafka-%d\nlog.cleaner.dedupe.buffer.size=2097152\n%s"):format(c.dir, id, settings))
+		if peer == "kafka" then
+			local format = ("%skafka.tools.StorageTool format -t %s -c %s"):format(SMALL, CLUSTER_ID, path)
+			assert(jvm.new(c, peer, port, format):start():wait() == 0, "formatting failed")
+		end
+		return jvm.new(c, peer, port, SMALL .. "kafka.Kafka " .. path):start()
+	end
+	local common
+	if peer == "kafka" then
+		common = ("%scontroller.quorum.voters=%d@127.0.0.1:%d\n"):format(COMMON, FIRST_CONTROLLER, ports[1])
+		start(FIRST_CONTROLLER, ports[1], ("%sprocess.roles=controller\nnode.id=%d\nlisteners=CONTROLLER://127.0.0.1:%d\n")
+			:format(common, FIRST_CONTROLLER, ports[1])):await_port()
+		common = common .. "process.roles=broker\nnode.id=%d\n"
+	else
+		local path = jvm.write(c.dir .. "/zookeeper.properties", ("dataDir=%s/zookeeper\nclientPort=%d\n" ..
+			"clientPortAddress=127.0.0.1\nadmin.enableServer=false\n"):format(c.dir, ports[1]))
+		jvm.new(c, peer, ports[1], SMALL .. "org.apache.zookeeper.server.ZooKeeperServerMain " .. path):start():await_port()
+		common = "zookeeper.connect=127.0.0.1:" .. ports[1] .. "\nmin.insync.replicas=2\nbroker.id=%d\n"
+	end
+	for id, rack in ipairs(racks) do
+		cluster.addresses[id] = "127.0.0.1:" .. ports[1 + id]
+		cluster.brokers[id] = start(id, ports[1 + id],
+			("%slisteners=PLAINTEXT://%s\nbroker.rack=%s\n"):format(common:format(id), cluster.addresses[id], rack))
+	end
+	for _, broker in ipairs(cluster.brokers) do broker:await_port() end
+	return cluster
+end
+
 -- Kills or freezes a leader among real brokers under load. Returns the longest pause in writes.
 function kafka.crash(c, count, partitions, signal)
 	local racks = {}

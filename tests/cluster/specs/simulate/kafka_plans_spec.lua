@@ -308,8 +308,10 @@ describe("the guide to the Kafka planner", function()
 		end
 		for _, tool in ipairs { "configs", "reassign-partitions", "leader-election" } do
 			sh:write(("bin/kafka-%s.sh"):format(tool), '#!/bin/sh\necho "${0##*/} $*" >>"$HOME/calls"\n' ..
-				'case $* in *--verify) echo completed ;; esac\n')
+				'case $* in *--verify*) echo completed ;; esac\n')
 		end
+		-- The script's last look at the drained broker finds the state with which the next section begins.
+		sh:ok([[sed -i '1a [ "$STAGE" = replace ] && grep -qs election "$HOME/calls" && STAGE=grow' bin/kafka-topics.sh]])
 		local steps = page.steps("docs/kafka.md")
 		sh:write("function", table.remove(steps, 1).command)
 		sh:ok("chmod +x bin/*")
@@ -319,7 +321,8 @@ describe("the guide to the Kafka planner", function()
 			local function normalize(text) return (text:gsub("[%d.]+ seconds", ""):gsub("%s+", " "):gsub(" $", "")) end
 			assert.equal(normalize(table.concat(step.prints, "\n")), normalize(output), step.command)
 		end
-		assert.matches("kafka%-configs.sh .*rate=50000000.*batch%-001.json %-%-execute\n.*%-%-verify\n" ..
+		assert.matches("kafka%-configs.sh .*rate=50000000.*batch%-001.json %-%-execute\n.*%-%-verify %S+\n" ..
+			"kafka%-configs.sh [^\n]*%-%-describe [^\n]*\n" ..
 			"kafka%-leader%-election.sh .*%-%-execute %-%-throttle 50000000\n", harness.read(sh.c.dir .. "/calls"))
 	end)
 end)

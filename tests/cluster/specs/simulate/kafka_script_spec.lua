@@ -1,6 +1,7 @@
 -- The folder that the Kafka planner writes: how it replaces an earlier one, and what its script does.
 
 local harness = require "cluster.harness"
+local json = require "dkjson"
 local kafka_files = require "cluster.kafka_files"
 local planner = require "cluster.kafka_planner"
 
@@ -9,12 +10,14 @@ local case, plan, rows_of, save = planner.case, planner.plan, planner.rows_of, p
 local SIMULATE = "veena simulate --from topics --members brokers --minimal --batches b "
 
 -- Plans to move t/0 and t/1 from the brokers 1,2 to 1,3. Kafka's tools are scripts that log their calls. `kafka-topics`
--- prints the files shown-1, shown-2 and so on in turn, and then repeats the last.
+-- prints the files shown-1, shown-2 and so on in turn, and then repeats the last until the last batch has ended.
 local function prepare(sh, options)
 	save(sh, rows_of("1,2", "1,2"), "1 a\n2 b\n3 b")
 	plan(sh, "--drain 2 --minimal --set leaders=off --batches b " .. (options or "--batch-moves 1"))
 	sh:ok("mkdir bin && ln -s /bin/true bin/sleep")
+	sh:write("drained", kafka_files.describe(rows_of("1,3", "1,3")))
 	sh:write("bin/kafka-topics.sh", [[#!/bin/sh
+		grep -q "$(ls batch-*.json | tail -n 1) --elect" "$HOME/calls" && exec cat "$HOME/drained"
 		set -- "$HOME"/shown-*
 		cat "$1" && if [ $# -gt 1 ]; then rm "$1"; fi]])
 	sh:write("bin/kafka-reassign-partitions.sh", '#!/bin/sh\necho "$4 $5" >>"$HOME/calls"; echo completed\n')
@@ -44,7 +47,10 @@ describe("the script of a plan for Kafka", function()
 		save(sh, rows_of("1,2", "1,2"), "1 a\n2 b\n3 b")
 		plan(sh, "--drain 2 --minimal --batches b --batch-moves 1")
 		sh:ok("mkdir bin && ln -s /bin/true bin/sleep")
-		sh:write("bin/kafka-topics", '#!/bin/sh\necho "$*" >>"$HOME/calls"; cat "$HOME/topics"\n')
+		sh:write("drained", shown("1,3", "1,3"))
+		sh:write("bin/kafka-topics", [[#!/bin/sh
+			echo "$*" >>"$HOME/calls"
+			if grep -q "002.json --verify" "$HOME/calls"; then cat "$HOME/drained"; else cat "$HOME/topics"; fi]])
 		sh:write("bin/kafka-leader-election", '#!/bin/sh\necho "$*" >>"$HOME/calls"; false\n')
 		sh:write("bin/kafka-reassign-partitions", [[#!/bin/sh
 			echo "$*" >>"$HOME/calls"
@@ -78,7 +84,7 @@ describe("the script of a plan for Kafka", function()
 			assert.matches("t%-1 has the replicas " .. changed:match("[^/]*") .. ".* changes 1,2 to 1,3", output)
 			assert.matches("batch%-002.json is not started", output)
 		end
-		local calls, output = run_script(sh, 1, (shown("1,2", "1,2"):gsub("Topic: t", "Topic: tt")))
+		local calls, output = run_script(sh, 1, (shown("1,2", "1,2"):gsub("Partition: 0", "Partition: 10")))
 		assert.equal("", calls)
 		assert.matches("t%-0 is not listed", output)
 		calls, output = run_script(sh, 1)
@@ -99,7 +105,7 @@ describe("the script of a plan for Kafka", function()
 		assert.equal("2 verify, 2 elect", run_script(sh, 0, shown("1,3", MOVING)))
 		assert.equal("2 verify, 2 elect", run_script(sh, 0, shown("1,3", "1,3/3,1")))
 		local throttled = kafka_files.describe(rows_of("1,3", "1,2"), "leader.replication.throttled.replicas=0:1,0:2")
-		assert.equal("1 verify, 1 elect, " .. SECOND, run_script(sh, 0, throttled))
+		assert.equal("1 verify, 1 elect, " .. SECOND, run_script(sh, 0, throttled, shown("1,3", "1,2")))
 	end)
 
 	case("starts the rest of a batch only when Kafka has finished the part that it accepted", function(sh)
@@ -153,6 +159,283 @@ describe("the script of a plan for Kafka", function()
 		sh:write("b/batch-001.json",
 			'{ "partitions": [ {\n "topic": "t",\n "replicas": [\n 1,\n 3\n ],\n "partition": 0\n} ] }')
 		assert.equal(SECOND, run_script(sh, 0, shown("1,3", "1,2")))
+	end)
+end)
+
+local LEADERS, FOLLOWERS = "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"
+local LEADER_RATE, FOLLOWER_RATE = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
+local ENVIRONMENT = "export PATH=$PWD/bin:$PATH BOOTSTRAP=k THROTTLE=5; "
+
+local function read_kafka(sh) return json.decode(harness.read(sh.c.dir .. "/kafka.json")) end
+
+-- Replaces some fields of the stand-in's cluster.
+local function change_kafka(sh, fields)
+	local kafka = read_kafka(sh)
+	for key, value in pairs(fields) do kafka[key] = value end
+	sh:write("kafka.json", json.encode(kafka))
+end
+
+local function new_topic(id, configs) return { id = id, replicas = { 1, 2 }, configs = configs or {} } end
+
+local function tidy_kafka()
+	return { topics = { a = new_topic("A"), b = new_topic("B"), c = new_topic("C") },
+		brokers = { ["1"] = {}, ["2"] = {}, ["3"] = {}, ["4"] = {} }, events = {} }
+end
+
+local function throttled_kafka()
+	local kafka = tidy_kafka()
+	kafka.topics.a.configs = { [FOLLOWERS] = "*", ["min.insync.replicas"] = "1" }
+	kafka.topics.b.configs = { [LEADERS] = "0:1,0:2", [FOLLOWERS] = "" }
+	kafka.brokers["1"] = { [LEADER_RATE] = "700" }
+	kafka.brokers["4"] = { [FOLLOWER_RATE] = "800", ["replica.alter.log.dirs.io.max.bytes.per.second"] = "900" }
+	return kafka
+end
+
+-- Plans to move the topics a, b and c from the brokers 1,2 to 1,3, by default in one batch each.
+local function plan_on(sh, kafka, options)
+	sh:write("kafka.json", json.encode(kafka))
+	sh:ok("rm -rf bin b calls && mkdir bin && ln -s /bin/true bin/sleep")
+	for _, tool in ipairs { "topics", "configs", "reassign-partitions", "leader-election" } do
+		sh:write(("bin/kafka-%s.sh"):format(tool),
+			('#!/bin/sh\nexec lua5.4 %s/tests/cluster/programs/kafka_tools.lua %s "$@"\n'):format(os.getenv("PWD"), tool))
+	end
+	sh:write("brokers", kafka.brokers["2"] and "1 a\n2 b\n3 b\n4 a" or "1 a\n3 b\n4 a")
+	return json.decode(sh:ok("chmod +x bin/kafka*; bin/kafka-topics.sh >topics && " .. SIMULATE ..
+		"--drain 2 --set leaders=off --json 2>/dev/null " .. (options or "--batch-moves 1")))
+end
+
+local function run_on(sh, status, arguments, shell)
+	return sh:exits(status, ("%s set -m; sh -c 'echo $$ >pid; exec %s b/run.sh %s' & set +m; wait $!")
+		:format(ENVIRONMENT, shell or "sh", arguments or ""))
+end
+
+local function assert_configs(sh, expected)
+	local kafka = read_kafka(sh)
+	assert.same(expected.brokers, kafka.brokers)
+	for name, topic in pairs(kafka.topics) do assert.same(expected.topics[name].configs, topic.configs, name) end
+	sh:ok("! ls b | grep -e throttles -e remaining")
+end
+
+-- Returns the topics that have their planned replicas, as one word.
+local function list_moved(sh)
+	local names = {}
+	for name, topic in pairs(read_kafka(sh).topics) do
+		if table.concat(topic.replicas, ",") == "1,3" then table.insert(names, name) end
+	end
+	table.sort(names)
+	return table.concat(names)
+end
+
+local function topic_of(sh, batch)
+	return harness.read(("%s/b/batch-00%d.json"):format(sh.c.dir, batch)):match('"topic":"(%a)"')
+end
+
+describe("the throttles of a plan for Kafka", function()
+	case("are as before once the script has ended, also if a drained broker is down", function(sh)
+		local dead = throttled_kafka()
+		dead.brokers["2"] = nil
+		for _, kafka in ipairs { tidy_kafka(), throttled_kafka(), dead } do
+			plan_on(sh, kafka)
+			run_on(sh, 0)
+			assert.equal("abc", list_moved(sh))
+			assert_configs(sh, kafka)
+			assert.matches("^[^\n]*complete\n[^\n]*complete\n[^\n]*complete\n$", run_on(sh, 0))
+			assert_configs(sh, kafka)
+		end
+		sh:ok("! command -v shellcheck || shellcheck b/run.sh")
+	end)
+
+	case("need no call for each topic and broker if none is standing", function(sh)
+		plan_on(sh, tidy_kafka())
+		run_on(sh, 0)
+		sh:ok("! grep -e --alter calls")
+	end)
+
+	case("are removed by --verify if kafka-configs is missing, with a warning", function(sh)
+		plan_on(sh, tidy_kafka())
+		sh:ok("rm bin/kafka-configs.sh")
+		assert.matches("kafka%-configs.sh is missing", run_on(sh, 0))
+		assert.equal("abc", list_moved(sh))
+		assert_configs(sh, tidy_kafka())
+	end)
+
+	case("include those that were set after the plan, or on another broker during a batch", function(sh)
+		plan_on(sh, tidy_kafka())
+		change_kafka(sh, { topics = { a = throttled_kafka().topics.a, b = new_topic("B"), c = new_topic("C") },
+			events = { { at = "verify", brokers = { ["4"] = { [LEADER_RATE] = "6" } } } } })
+		local expected = read_kafka(sh)
+		expected.brokers["4"] = { [LEADER_RATE] = "6" }
+		run_on(sh, 0)
+		assert_configs(sh, expected)
+	end)
+
+	case("stay on a running batch after a signal, and a second run restores the standing ones", function(sh)
+		for signal, status in pairs { INT = 130, TERM = 143, HUP = 129, KILL = 137 } do
+			plan_on(sh, throttled_kafka(), "")
+			change_kafka(sh, { is_slow = true, events = { { at = "verify", signal = signal } } })
+			local output = run_on(sh, status, "", signal == "INT" and "bash" or "sh")
+			if signal ~= "KILL" then
+				assert.matches("In flight: batch%-001.json.*still set on: topic a, topic b, topic c, broker 1, broker 2, " ..
+					"broker 3%..*sh b/run.sh %-%-restore%-throttles\n.*again.*: sh b/run.sh\n", output)
+			end
+			assert.matches("In flight: the reassignment of a%-0 b%-0 c%-0", run_on(sh, 1, "--restore-throttles"))
+			assert.equal("5", read_kafka(sh).brokers["1"][LEADER_RATE])
+			change_kafka(sh, { is_slow = false })
+			run_on(sh, 0)
+			assert_configs(sh, throttled_kafka())
+		end
+	end)
+
+	case("are restored on request, or by a new plan in the same folder", function(sh)
+		for _, replans in ipairs { false, true } do
+			plan_on(sh, throttled_kafka())
+			change_kafka(sh, { events = { { at = "verify", signal = "TERM" } } })
+			run_on(sh, 143)
+			if replans then
+				sh:ok("bin/kafka-topics.sh >topics && " .. SIMULATE .. "--drain 2 --set leaders=off")
+			end
+			run_on(sh, 0, replans and "" or "--restore-throttles")
+			assert.equal(replans and 3 or 1, #list_moved(sh))
+			assert_configs(sh, throttled_kafka())
+		end
+	end)
+
+	case("are restored after Kafka has refused a batch", function(sh)
+		for _, kafka in ipairs { tidy_kafka(), throttled_kafka() } do
+			kafka.refuses = true
+			plan_on(sh, kafka)
+			assert.matches("001.json could not be started.*In flight: nothing.*No throttle of this script", run_on(sh, 1))
+			assert_configs(sh, kafka)
+		end
+	end)
+
+	case("are not changed unless they could be read and saved", function(sh)
+		plan_on(sh, throttled_kafka())
+		change_kafka(sh, { broken = "^configs" })
+		assert.matches("could not be read.*No throttle of this script", run_on(sh, 1))
+		change_kafka(sh, { broken = false })
+		sh:ok("mkdir b/saved-throttles.txt.new")
+		assert.matches("could not be saved", run_on(sh, 1))
+		change_kafka(sh, { brokers = { ["1"] = { [LEADER_RATE] = "null" } } })
+		assert.matches("Kafka hides the value", run_on(sh, 1))
+		sh:ok("! grep -e --execute -e --alter calls")
+	end)
+
+	case("stay saved while they cannot be restored, and the batches go on", function(sh)
+		plan_on(sh, throttled_kafka())
+		change_kafka(sh, { broken = "alter .*name 1 " })
+		assert.matches("Throttle still set on: broker 1%.", run_on(sh, 1))
+		assert.equal("abc", list_moved(sh))
+		change_kafka(sh, { broken = false })
+		run_on(sh, 0)
+		assert_configs(sh, throttled_kafka())
+	end)
+
+	case("of a batch that was started by hand are not taken for standing ones", function(sh)
+		local kafka = throttled_kafka()
+		kafka.brokers["1"] = {}
+		plan_on(sh, kafka, "")
+		sh:ok("bin/kafka-reassign-partitions.sh --reassignment-json-file b/batch-001.json --execute --throttle 9")
+		assert.matches("was throttled by hand", run_on(sh, 0))
+		assert_configs(sh, kafka)
+	end)
+
+	case("survive the printed commands, even if these are typed twice", function(sh)
+		local commands = plan_on(sh, throttled_kafka(), "").batches[1].commands
+		for _, i in ipairs { 1, 2, 1, 3, 3, 4, 5 } do sh:ok(ENVIRONMENT .. commands[i]) end
+		assert.equal("abc", list_moved(sh))
+		assert_configs(sh, throttled_kafka())
+		local report = json.decode(sh:ok(SIMULATE .. "--goal leaders --json"))
+		assert.matches("%-%-verify %-%-preserve%-throttles$", report.batches[1].commands[2])
+	end)
+
+	case("are saved in the folder that VEENA_STATE_DIR names", function(sh)
+		plan_on(sh, throttled_kafka())
+		change_kafka(sh, { events = { { at = "verify", signal = "TERM" } } })
+		sh.variables = sh.variables .. " VEENA_STATE_DIR=state"
+		run_on(sh, 143)
+		sh:ok("test -s state/saved-throttles.txt && test ! -e b/saved-throttles.txt")
+		run_on(sh, 0)
+		assert_configs(sh, throttled_kafka())
+	end)
+
+	local name = "are saved elsewhere if the folder is read-only"
+	if not os.execute("unshare --map-root-user --mount true 2>/dev/null") then
+		return pending(name .. ": this user cannot make a mount namespace")
+	end
+	case(name, function(sh)
+		plan_on(sh, throttled_kafka(), "")
+		change_kafka(sh, { events = { { at = "verify", topics = { c = false } } } })
+		sh:ok(ENVIRONMENT .. "TMPDIR=$PWD unshare --map-root-user --mount sh -c 'mount --bind -o ro b b && sh b/run.sh'")
+		assert.equal("ab", list_moved(sh))
+		assert_configs(sh, throttled_kafka())
+	end)
+end)
+
+describe("a topic that is deleted under a plan for Kafka", function()
+	case("is skipped before its batch, as it starts, and during it", function(sh)
+		for _, options in ipairs { "", "--batch-moves 1" } do
+			for _, at in ipairs { "^topics", "execute", "verify" } do
+				local kafka = throttled_kafka()
+				plan_on(sh, kafka, options)
+				local gone = topic_of(sh, 1)
+				change_kafka(sh, { events = { { at = at, topics = { [gone] = false } } } })
+				local output = run_on(sh, 0)
+				assert.equal(("abc"):gsub(gone, ""), list_moved(sh))
+				assert.equal(1, select(2, output:gsub("Skipping the topic " .. gone, "")))
+				assert.matches("Skipped topics: " .. gone .. "\nwarning: [^\n]* rights [^\n]*\n$", output)
+				assert_configs(sh, kafka)
+			end
+		end
+	end)
+
+	case("is skipped by the commands that throttle the drain of a dead broker", function(sh)
+		for _, at in ipairs { "^topics", "entity%-name a " } do
+			local kafka = throttled_kafka()
+			kafka.brokers["2"] = nil
+			plan_on(sh, kafka, "")
+			change_kafka(sh, { events = { { at = at, topics = { a = false } } } })
+			run_on(sh, 0)
+			assert.equal("bc", list_moved(sh))
+			assert_configs(sh, kafka)
+		end
+	end)
+
+	case("is neither moved nor configured once it is created again, so its drain fails", function(sh)
+		for _, at in ipairs { "^topics", "verify" } do
+			local kafka = throttled_kafka()
+			plan_on(sh, kafka, "")
+			kafka.topics.a = new_topic("other", { [LEADERS] = "*" })
+			change_kafka(sh, { events = { { at = at, topics = { a = kafka.topics.a } } } })
+			assert.matches("topic a, which was deleted and created again.*Broker 2 still has 1 of its replicas, " ..
+				"such as one of the topic a%..*Skipped topics: a\n.*plan again%.\n$", run_on(sh, 1))
+			assert.equal("bc", list_moved(sh))
+			assert_configs(sh, kafka)
+		end
+	end)
+
+	case("is skipped on a Kafka that prints no ids", function(sh)
+		local kafka = tidy_kafka()
+		kafka.topics = { a = new_topic(), b = new_topic() }
+		plan_on(sh, kafka, "")
+		change_kafka(sh, { events = { { at = "verify", topics = { a = false } } } })
+		run_on(sh, 0)
+		assert.equal("b", list_moved(sh))
+	end)
+
+	case("is not assumed after a failed call, or a description that lags", function(sh)
+		local hidden_failure = { at = "^topics", prints = "Error while executing topic command" }
+		local lagging = { at = "^topics", prints = "" }
+		for _, events in ipairs { { lagging, lagging }, { lagging, hidden_failure, lagging, hidden_failure },
+			{ { at = "verify", prints = "Error", status = 1 }, lagging, { at = "^topics", prints = "", status = 1 } } } do
+			plan_on(sh, tidy_kafka(), "")
+			change_kafka(sh, { events = events })
+			assert.not_matches("Skip", run_on(sh, 0))
+			assert.equal("abc", list_moved(sh))
+		end
+		plan_on(sh, tidy_kafka(), "")
+		change_kafka(sh, { events = { hidden_failure, hidden_failure, hidden_failure } })
+		assert.matches("^[^S]*could not be described", run_on(sh, 1))
 	end)
 end)
 

@@ -42,6 +42,11 @@ local function topics(options) return execute('kafka-topics.sh --bootstrap-serve
 local function install_tools()
 	local classes = execute(("realpath %s/%s/%s"):format(os.getenv("PWD"), PEERS, peer)):match("[^\n]+")
 	execute(("mkdir bin && ln -s %s/%s bin/"):format(os.getenv("PWD"), VEENA))
+	local quiet = "-Dlog4j2.level=OFF"
+	if peer == "kafka3" then
+		local home = execute("echo log4j.rootLogger=OFF >log4j.properties && pwd"):match("[^\n]+")
+		quiet = ("-Dlog4j.configuration=file:%s/log4j.properties"):format(home)
+	end
 	local tools = {}
 	for _, list in ipairs { TOOLS, peer == "kafka3" and OLD_TOOLS or nil } do
 		for name, class in pairs(list) do tools[name] = class end
@@ -49,8 +54,8 @@ local function install_tools()
 	for name, class in pairs(tools) do
 		local path = ("%s/bin/kafka-%s.sh"):format(c.dir, name)
 		local script = "#!/bin/sh\nunset _JAVA_OPTIONS\nexec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256M " ..
-			"-Dlog4j2.level=OFF -cp '%s/*' %s \"$@\"\n"
-		assert(io.open(path, "w")):write(script:format(classes, class)):close()
+			"%s -cp '%s/*' %s \"$@\"\n"
+		assert(io.open(path, "w")):write(script:format(quiet, classes, class)):close()
 	end
 	execute('chmod +x bin/*.sh && export PATH="$PWD/bin:$PATH"')
 end
@@ -205,6 +210,7 @@ local function try_second_run(dir)
 	local tool = ('kafka-reassign-partitions.sh --bootstrap-server "$BOOTSTRAP" --reassignment-json-file ' ..
 		"%s/batch-001.json --execute"):format(dir)
 	execute(tool .. " --throttle 1000")
+	execute(": >resumed.txt")
 	execute(("(THROTTLE=50000000 sh %s/run.sh; echo status $?) >resumed.txt 2>&1 &"):format(dir))
 	local function output() return harness.read(c.dir .. "/resumed.txt") end
 	await("the script to wait", function() return output():find("in progress") or output():find("status") end)
@@ -252,6 +258,7 @@ end
 
 -- Starts the script with a throttle that holds its batch back. Returns a function that awaits a text in its output.
 local function start_slow_script(dir)
+	execute(": >slow.txt")
 	execute(("(THROTTLE=1000 sh %s/run.sh & echo $! >pid; wait $! && echo status 0 || echo status $?) >slow.txt 2>&1 &")
 		:format(dir))
 	return function(text)
@@ -301,6 +308,7 @@ end
 local function try_refused_batch(standing)
 	execute("plan --drain 2 --minimal --strict --batches refused")
 	configure("brokers", 3, "--add-config 'cordoned.log.dirs=*'")
+	tasks.sleep(10) -- The controller learns of it from a heartbeat.
 	local ok, output = run_script("refused")
 	assert(not ok and output:find("could not be started.*No throttle of this script is set"), output)
 	configure("brokers", 3, "--delete-config cordoned.log.dirs")

@@ -101,9 +101,10 @@ local SMALL = "-Xmx400M -XX:+UseSerialGC -Dlog4j2.level=WARN "
 -- `brokers` and `addresses` by id.
 function kafka.start_small(c, racks, peer)
 	local ports, cluster = harness.proc.free_ports(1 + #racks), { brokers = {}, addresses = {} }
+	local dir = c.dir:find("^/") and c.dir or os.getenv("PWD") .. "/" .. c.dir -- Only an absolute path can be cordoned.
 	local function start(id, port, settings)
 		local path = jvm.write(("%s/kafka-%d.properties"):format(c.dir, id),
-			("log.dirs=%s/kafka-%d\nlog.cleaner.dedupe.buffer.size=2097152\n%s"):format(c.dir, id, settings))
+			("log.dirs=%s/kafka-%d\nlog.cleaner.dedupe.buffer.size=2097152\n%s"):format(dir, id, settings))
 		if peer == "kafka" then
 			local format = ("%skafka.tools.StorageTool format -t %s -c %s"):format(SMALL, CLUSTER_ID, path)
 			assert(jvm.new(c, peer, port, format):start():wait() == 0, "formatting failed")

@@ -241,6 +241,9 @@ describe("the times of a replay", function()
   it("count racks by the incident's site_tag, whatever the candidate's is", function()
     local outcome = veena.replay({}, in_racks({ B1_DIES }, 105), { settings = { site_tag = "racks" } })
     assert.near(6 * 100, outcome.unprotected_s, 1)
+    local corrected = in_racks({ { at_s = 1, event = "set", name = "site_tag", value = "rack" }, B1_DIES }, 105)
+    corrected.cluster.settings = { site_tag = "racks" }
+    assert.near(6 * 100, veena.replay({}, corrected, { settings = { site_tag = "rack" } }).unprotected_s, 1)
   end)
 
   it("go on from a silence that began before the period", function()

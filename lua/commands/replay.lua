@@ -97,6 +97,22 @@ local function describe_uncounted_silence(settings)
   end
 end
 
+---@param incident veena.Incident
+---@return boolean
+local function starts_with_failure(incident)
+  for _, member in ipairs(incident.cluster.members) do
+    if member.status ~= "alive" then
+      return true
+    end
+  end
+  for _, event in ipairs(incident.events) do
+    if event.event == "silence" and event.at_s == 0 and not event.group then
+      return true
+    end
+  end
+  return false
+end
+
 ---@param request veena.CandidateRequest
 ---@param settings table<string, any> of the candidate
 ---@param incident veena.Incident
@@ -105,15 +121,10 @@ local function describe_layout_change(request, settings, incident, assumptions)
   if settings.site_tag and settings.site_tag ~= incident.cluster.settings.site_tag then
     table.insert(assumptions, "Every column counts racks by the site_tag of that time, and not by the candidate's.")
   end
-  if not (request.candidates.layout or request.overrides.layout or settings.site_tag) then
-    return
-  end
-  for _, member in ipairs(incident.cluster.members) do
-    if member.status ~= "alive" then
-      table.insert(assumptions, "A member was down at the start, so the table may include a part of the migration to"
-        .. " the candidate's layout. An earlier --since separates it.")
-      return
-    end
+  local changes_layout = request.candidates.layout or request.overrides.layout or settings.site_tag
+  if changes_layout and starts_with_failure(incident) then
+    table.insert(assumptions, "A member was down at the start, so the table may include a part of the migration to"
+      .. " the candidate's layout. An earlier --since separates it.")
   end
 end
 

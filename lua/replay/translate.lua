@@ -199,7 +199,10 @@ local function refresh_heartbeats(history)
   end
   for _, view in ipairs{ history.view, table.unpack(history.worker_groups) } do
     for _, member in ipairs(view.members) do
-      if member.status == "alive" and not is_silent[member.id] and (member.silent_s or 0) < noticed_s then
+      local has_no_event = member.status == "alive" and not is_silent[member.id]
+      if has_no_event and (member.silent_s or 0) >= noticed_s then
+        table.insert(history.events, 1, { event = "silence", member = member.id, time_ms = history.start_ms })
+      elseif has_no_event then
         member.silent_s = 0
         member.last_heartbeat = history.start_ms // 1000
       end

@@ -300,6 +300,8 @@ function handlers.set(fleet, event)
   end
   if fleet.held.settings[event.name] == nil then
     fleet.timeline.cluster:with({ settings = settings }, true)
+  elseif event.name == "site_tag" then -- All columns count racks alike.
+    fleet.outcome.site_tag = event.value
   end
 end
 

@@ -27,7 +27,7 @@ local controller = require "veena.spec.controller"
 ---@field package run veena.Run the one that is being watched
 ---@field package start_s number when that run began
 ---@field package has_workers boolean
----@field package site_tag? string
+---@field site_tag? string
 ---@field package tally userdata of that run
 ---@field package dead table<string, true> the silent members that were dead then
 local Outcome = {}

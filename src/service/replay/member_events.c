@@ -161,8 +161,12 @@ static void write_departure(struct incident_events *out, const struct incident_c
 void incident_write_starting_members(struct incident_events *out, const struct incident_change *c)
 {
 	FSM_EACH_MEMBER (m, c->after.members) {
-		if (m->kind == FSM_KIND_WORKER)
+		if (m->kind == FSM_KIND_WORKER) {
+			/* A view shows every worker in maintenance as draining. */
+			if (m->draining && fsm_in_maintenance(m) && !m->worker.is_leaving)
+				write_event(out, "drain", m->id, c->time_ms);
 			continue;
+		}
 		if (m->offers && !m->placeable && !m->cordoned && !m->last_resort && !m->observed.reason.len)
 			write_declaration(out, "declare", m, c->time_ms);
 		if (fsm_member_is_serving(m) && !incident_member_responds(m)) {

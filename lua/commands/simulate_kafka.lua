@@ -5,6 +5,7 @@ local batches = require "veena.kafka.batches"
 local client = require "veena.client"
 local disk_levels = require "veena.kafka.disk_levels"
 local doubts = require "veena.kafka.doubts"
+local file_exists = require("veena.files").exists
 local format_bytes = require "veena.format_bytes"
 local gaps = require "veena.kafka.gaps"
 local json = require "veena.json"
@@ -109,6 +110,19 @@ local function find_usual_count(topic)
   return #topic.partitions - partitions_with[usual], usual
 end
 
+---A reassignment lists single replicas on both sides, whereas an operator's standing throttle is usually `*`.
+---@param plan veena.KafkaPlan
+local function warn_about_leftover_throttles(plan)
+  for _, p in ipairs(plan.fleet.partitions) do
+    local throttles = p.settings.throttles or {}
+    if (throttles.leader or ""):find(":") and (throttles.follower or ""):find(":") then
+      warn("%s has a throttle that an earlier reassignment may have left, and this plan would keep it; if its " ..
+        "run.sh was interrupted, run that with --restore-throttles, and save the files again", p.topic)
+      return
+    end
+  end
+end
+
 local function warn_about_topics(plan)
   local observed
   for _, topic in ipairs(plan.fleet.topics) do
@@ -155,6 +169,7 @@ function kafka.begin(fleet, o, scenario, candidates, overrides)
   end
   warn_about_unknown_state(plan)
   warn_about_topics(plan)
+  warn_about_leftover_throttles(plan)
   return plan, { add = scenario.add, tags = scenario.tags, drain = plan.request.drained, wait_s = scenario.wait_s,
     passes = scenario.passes, brokers = scenario.brokers, mute = scenario.mute, run_s = scenario.run_s,
     labels = scenario.labels, topic_labels = scenario.topic_labels, skips_scores = true }
@@ -277,7 +292,7 @@ function kafka.show_commands(plan, o, report)
   end
   print("\n# BOOTSTRAP is a broker's HOST:PORT, and THROTTLE the bytes per second that a broker may copy.")
   print("# Repeat each --verify until every partition is complete. That also removes all throttles, so the")
-  print("# commands before and after it save and restore the standing ones.")
+  print("# first and the last command of a batch save and restore the standing ones.")
   io.write(script.format(plan, report.batches))
   if o.batches then
     print("\n# To run all of this: sh " .. output.clean(report.batches[1].file:match("^(.*)/")) .. "/run.sh")
@@ -305,6 +320,12 @@ function kafka.show_warnings(report)
   if unclean > 0 then
     warn("only an unclean election keeps %s online, which may lose acknowledged records",
       text.count(unclean, "partition"))
+  end
+  for _, batch in ipairs(report.batches) do
+    if file_exists(batch.file .. ".throttles") then
+      warn("%s.throttles is from an earlier plan, and the printed commands would restore its values; remove it " ..
+        "unless that batch is unfinished", batch.file)
+    end
   end
   warn_about_batches(report.batches, "excess", "the limits are exceeded in %s, such as %s, because %s")
   warn_about_batches(report.batches, "overfill",

@@ -17,6 +17,8 @@ local plan_files = {}
 ---@field moves integer
 ---@field bytes number
 ---@field commands string[]
+---@field save_command? string saves the standing throttles before those
+---@field restore_command? string
 ---@field excess? string
 ---@field awaits? string
 
@@ -97,6 +99,7 @@ local function add_batches(writes, plan, dir, batches)
       partitions[k] = change.partition
     end
     local summary = summarize(plan, changes, dir .. "/" .. name)
+    summary.save_command, summary.restore_command = script.preserve_throttles(plan, changes, summary.file)
     summary.undo_file = dir .. "/" .. undo_name
     table.insert(writes, { path = summary.file, text = reassignment.encode(plan, partitions, plan.change_of) })
     table.insert(writes, { path = summary.undo_file, text = reassignment.encode(plan, partitions, {}) })
@@ -136,6 +139,7 @@ function plan_files.write(plan, out, dir, batches)
     table.insert(writes, { path = out, text = encode_all(plan) })
     if plan.changes[1] then
       summaries[1] = summarize(plan, plan.changes, out)
+      summaries[1].save_command, summaries[1].restore_command = script.preserve_throttles(plan, plan.changes, out)
     end
   end
   if dir then

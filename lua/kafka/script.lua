@@ -11,6 +11,7 @@ local text = require "veena.kafka.text"
 local script = {}
 
 local SERVER = '--bootstrap-server "$BOOTSTRAP"'
+local KNOWN_TOPICS = 50 -- by which the script recognizes its cluster
 
 ---@class veena.KafkaCommand
 ---@field line string
@@ -108,29 +109,13 @@ local function format_command(command, prefix)
   return prefix .. command.line
 end
 
--- Turns the output of `kafka-configs --describe` into one line of options for each throttle. The cluster's default is
--- left out, because --verify does not remove it.
-local LIST_THROTTLES = [[awk '/configs for/ { entity = /^Dynamic/ ? $4 "s --entity-name " $5 : "" } ]] ..
-  [[entity && $1 ~ /throttled|log.dirs.io/ { sub(/=/, "=[", $1); print entity, "--add-config", $1 "]" }']]
+-- Turns the output of `kafka-configs --describe` into a line `TYPE NAME SETTING` for each throttle. The cluster's
+-- default is left out, because --verify does not remove it.
+local LIST_THROTTLES = [[awk '/configs for/ { entity = /^Dynamic/ ? $4 "s " $5 : "" } ]] ..
+  [[entity && $1 ~ /throttled|log.dirs.io/ { sub(/=/, "=[", $1); print entity, $1 "]" }']]
 
----Typed commands cannot rely on the script, which --out does not write. They let --verify remove all throttles, and
----then add the standing ones again. An existing file is kept, since a second attempt would find the batch's throttle.
----@param throttled veena.KafkaThrottled
----@param path string
----@return string save
----@return string restore
-local function preserve_throttles(throttled, path)
-  local file = quote_path(path .. ".throttles")
-  local describe = ("kafka-configs.sh %s --describe --entity-type"):format(SERVER)
-  local save = ('[ -e %s ] || { standing=$(%s brokers && for name in %s; do %s topics --entity-name "$name" ' ..
-    '|| exit; done) && echo "$standing" >%s; }'):format(file, describe, throttled.topics, describe, file)
-  local restore = ("%s %s | xargs -r -L 1 kafka-configs.sh %s --alter --entity-type && rm %s")
-    :format(LIST_THROTTLES, file, SERVER, file)
-  return save, restore
-end
-
----Returns the shell commands that execute a file with a throttle, verify it, and elect the preferred leaders. They
----leave the standing throttles as they were.
+---Returns the shell commands that execute a file with a throttle, verify it, and elect the preferred leaders. Programs
+---rely on their positions, and append options to them.
 ---@param plan veena.KafkaPlan
 ---@param changes veena.KafkaChange[] those in the file
 ---@param path string
@@ -138,20 +123,39 @@ end
 function script.list_commands(plan, changes, path)
   local throttled = find_throttled(plan, changes)
   local lines = {}
-  for _, command in ipairs(build_commands(throttled, path)) do
-    local line = format_command(command, "")
-    if command.runner ~= "await" then
-      table.insert(lines, line)
-    elseif throttled then
-      local save, restore = preserve_throttles(throttled, path)
-      table.insert(lines, 1, save)
-      table.insert(lines, line)
-      table.insert(lines, restore)
-    else
-      table.insert(lines, line .. " --preserve-throttles")
+  for i, command in ipairs(build_commands(throttled, path)) do
+    lines[i] = format_command(command, "")
+    if command.runner == "await" and not throttled then
+      lines[i] = lines[i] .. " --preserve-throttles"
     end
   end
   return lines
+end
+
+---Returns the commands to run before and after those, or nothing if they leave the throttles alone.
+---
+---Typed commands cannot rely on the script, which --out does not write. They let --verify remove all throttles, and
+---then add the standing ones again. An existing file is kept, since a second attempt would find the batch's throttle.
+---@param plan veena.KafkaPlan
+---@param changes veena.KafkaChange[]
+---@param path string
+---@return string? save
+---@return string? restore
+function script.preserve_throttles(plan, changes, path)
+  local throttled = find_throttled(plan, changes)
+  if not throttled then
+    return nil, nil
+  end
+  local file = quote_path(path .. ".throttles")
+  local describe = ("kafka-configs.sh %s --describe --entity-type"):format(SERVER)
+  local save = ('[ -e %s ] || { standing=$(%s brokers && for name in %s; do %s topics --entity-name "$name" ' ..
+    '|| exit; done) && echo "$standing" >%s; }'):format(file, describe, throttled.topics, describe, file)
+  local is_complete = ('reply=$(kafka-reassign-partitions.sh %s --reassignment-json-file %s --verify) && ' ..
+    '! echo "$reply" | grep "in progress"'):format(SERVER, quote_path(path))
+  local add_each = ('(while read -r type name setting; do kafka-configs.sh %s --alter --entity-type "$type" ' ..
+    '--entity-name "$name" --add-config "$setting" </dev/null || exit; done)'):format(SERVER)
+  return save, ("[ -e %s ] && %s && %s %s | %s && rm %s")
+    :format(file, is_complete, LIST_THROTTLES, file, add_each, file)
 end
 
 ---Returns a topic's line in the format of the script's variable $topics.
@@ -212,9 +216,31 @@ function script.format(plan, batches)
       text.count(batch.partitions, "partition"), text.count(batch.moves, "move"),
       plan.fleet.has_sizes and ", " .. format_bytes(batch.bytes) or "",
       batch.awaits and (" Kafka refuses it while broker %s is down."):format(batch.awaits) or ""))
+    lines[#lines + 1] = batch.save_command
     table.move(batch.commands, 1, #batch.commands, #lines + 1, lines)
+    lines[#lines + 1] = batch.restore_command
   end
   return table.concat(lines, "\n") .. "\n"
+end
+
+---Without ids, Kafka's internal topics look the same in every cluster.
+---@param plan veena.KafkaPlan
+---@return string
+local function format_known_topics(plan)
+  local all = {}
+  local is_listed = {}
+  for _, p in ipairs(plan.fleet.partitions) do
+    if not is_listed[p.topic] and (p.settings.id or not p.topic:find("^_")) then
+      is_listed[p.topic] = true
+      table.insert(all, ("\t%s %s\n"):format(p.topic, p.settings.id or "-"))
+    end
+  end
+  local sample = {}
+  for i = 1, #all, math.max(1, #all // KNOWN_TOPICS) do
+    table.insert(sample, all[i])
+  end
+  return ("\n# Some of the topics that the plan has seen, with their ids.\nknown_topics='\n%s'\n")
+    :format(table.concat(sample))
 end
 
 ---@param plan veena.KafkaPlan
@@ -222,7 +248,7 @@ end
 ---@return string
 function script.build(plan, batches)
   local finish = ("\nfinish '%s'\n"):format(table.concat(plan.request.drained, " "))
-  return FRAME .. THROTTLES .. FUNCTIONS .. script.format(plan, batches) .. finish
+  return FRAME .. THROTTLES .. FUNCTIONS .. format_known_topics(plan) .. script.format(plan, batches) .. finish
 end
 
 return script

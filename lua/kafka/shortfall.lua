@@ -71,7 +71,7 @@ local function must_fit(plan, disk)
   elseif disk.final > disk.used then
     return true
   end
-  return not plan.request.is_excluded[disk.id] and (not minimal or text.set_of(minimal.goals).capacity == true)
+  return not minimal or text.set_of(minimal.goals).capacity == true
 end
 
 ---@param plan veena.KafkaPlan

@@ -317,9 +317,12 @@ end
 
 local function try_printed_commands(standing)
 	local report = json.decode(execute("plan --drain 2 --minimal --strict --json --batches typed 2>/dev/null"))
-	for _, command in ipairs(report.batches[1].commands) do
+	local batch = report.batches[1]
+	execute(batch.save_command)
+	for _, command in ipairs(batch.commands) do
 		await(command, function() return not execute("THROTTLE=50000000; " .. command):find("in progress") end)
 	end
+	execute(batch.restore_command)
 	assert(not topics("--describe"):find("Replicas: [%d,]*2"), "broker 2 is not drained")
 	check_settings(standing, "the printed commands")
 	reassign("typed/undo/before-001.json")

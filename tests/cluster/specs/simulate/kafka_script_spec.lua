@@ -341,12 +341,24 @@ describe("the throttles of a plan for Kafka", function()
 	end)
 
 	case("survive the printed commands, even if these are typed twice", function(sh)
-		local commands = plan_on(sh, throttled_kafka(), "").batches[1].commands
-		for _, i in ipairs { 1, 2, 1, 3, 3, 4, 5 } do sh:ok(ENVIRONMENT .. commands[i]) end
+		local batch = plan_on(sh, throttled_kafka(), "").batches[1]
+		local execute, verify, elect, surplus = table.unpack(batch.commands)
+		assert.is_nil(surplus)
+		for _, command in ipairs { batch.save_command, execute, batch.save_command } do sh:ok(ENVIRONMENT .. command) end
+		sh:ok(SIMULATE .. "--drain 2", "batch-001.json.throttles is from an earlier plan")
+		change_kafka(sh, { events = { { at = "verify", prints = "a-0 is still in progress." } } })
+		sh:exits(1, ENVIRONMENT .. batch.restore_command, "in progress")
+		for _, command in ipairs { verify, verify, elect, batch.restore_command } do sh:ok(ENVIRONMENT .. command) end
+		sh:exits(1, ENVIRONMENT .. batch.restore_command)
 		assert.equal("abc", list_moved(sh))
 		assert_configs(sh, throttled_kafka())
 		local report = json.decode(sh:ok(SIMULATE .. "--goal leaders --json"))
 		assert.matches("%-%-verify %-%-preserve%-throttles$", report.batches[1].commands[2])
+	end)
+
+	case("cause a warning if an earlier reassignment seems to have left them", function(sh)
+		save(sh, rows_of("1,2"), "1 a\n2 b\n3 b", ("%s=0:1,0:2,%s=0:3"):format(LEADERS, FOLLOWERS))
+		assert.matches("t has a throttle that an earlier reassignment may have left", select(2, plan(sh, "--drain 2")))
 	end)
 
 	case("are saved in the folder that VEENA_STATE_DIR names", function(sh)
@@ -412,6 +424,12 @@ describe("a topic that is deleted under a plan for Kafka", function()
 			assert.equal("bc", list_moved(sh))
 			assert_configs(sh, kafka)
 		end
+	end)
+
+	case("is not assumed on another cluster, where a drain would look complete", function(sh)
+		plan_on(sh, tidy_kafka(), "")
+		change_kafka(sh, { events = { { at = "^topics", topics = { a = new_topic("other"), b = false, c = false } } } })
+		assert.matches("^Kafka lists none of the topics that this plan has seen", run_on(sh, 1))
 	end)
 
 	case("is skipped on a Kafka that prints no ids", function(sh)

@@ -150,12 +150,16 @@ function script.preserve_throttles(plan, changes, path)
   local describe = ("kafka-configs.sh %s --describe --entity-type"):format(SERVER)
   local save = ('[ -e %s ] || { standing=$(%s brokers && for name in %s; do %s topics --entity-name "$name" ' ..
     '|| exit; done) && echo "$standing" >%s; }'):format(file, describe, throttled.topics, describe, file)
-  local is_complete = ('reply=$(kafka-reassign-partitions.sh %s --reassignment-json-file %s --verify) && ' ..
-    '! echo "$reply" | grep "in progress"'):format(SERVER, quote_path(path))
-  local add_each = ('(while read -r type name setting; do kafka-configs.sh %s --alter --entity-type "$type" ' ..
-    '--entity-name "$name" --add-config "$setting" </dev/null || exit; done)'):format(SERVER)
-  return save, ("[ -e %s ] && %s && %s %s | %s && rm %s")
-    :format(file, is_complete, LIST_THROTTLES, file, add_each, file)
+  -- Kafka removes no throttle while any reassignment runs. After a failure, or before the batch has started, the rest
+  -- is still restored, and the file stays.
+  local reassign = "kafka-reassign-partitions.sh " .. SERVER
+  local is_idle = reassign .. [[ --list | awk '{ print } /^No partition/ { is_idle = 1 } END { exit !is_idle }']]
+  local verify = ('failed=; reply=$(%s --reassignment-json-file %s --verify) || failed=1; echo "$reply"; ' ..
+    'case $reply in *"rather than"*) failed=1 ;; esac'):format(reassign, quote_path(path))
+  local add_each = ('while read -r type name setting; do kafka-configs.sh %s --alter --entity-type "$type" ' ..
+    '--entity-name "$name" --add-config "$setting" </dev/null || failed=1; done; [ -z "$failed" ]'):format(SERVER)
+  return save, ("[ -e %s ] && %s && (%s; %s %s | { %s; }) && rm %s")
+    :format(file, is_idle, verify, LIST_THROTTLES, file, add_each, file)
 end
 
 ---Returns a topic's line in the format of the script's variable $topics.
@@ -239,7 +243,7 @@ local function format_known_topics(plan)
   for i = 1, #all, math.max(1, #all // KNOWN_TOPICS) do
     table.insert(sample, all[i])
   end
-  return ("\n# Some of the topics that the plan has seen, with their ids.\nknown_topics='\n%s'\n")
+  return ("# Some of the topics that the plan has seen, with their ids.\nknown_topics='\n%s'\n\n")
     :format(table.concat(sample))
 end
 
@@ -248,7 +252,7 @@ end
 ---@return string
 function script.build(plan, batches)
   local finish = ("\nfinish '%s'\n"):format(table.concat(plan.request.drained, " "))
-  return FRAME .. THROTTLES .. FUNCTIONS .. format_known_topics(plan) .. script.format(plan, batches) .. finish
+  return FRAME .. format_known_topics(plan) .. THROTTLES .. FUNCTIONS .. script.format(plan, batches) .. finish
 end
 
 return script

@@ -16,6 +16,7 @@ in_flight= # the batch that Kafka may be working on
 moving=    # the partitions that Kafka was reassigning when it was last asked
 skipped=   # the topics that are gone
 described= # the output of kafka-topics, until it is outdated
+is_known=  # set once Kafka has been recognized as the cluster of the plan
 is_stale=  # set if only a new plan can go on
 saved=     # the file with the standing throttles, which exists while a throttle of this script may be set
 
@@ -143,6 +144,26 @@ describe_topics() {
 		/ing Replicas: *[0-9]/ { print "moving", topic "-" field("Partition: *", "[0-9]+") }')
 	moving=$(printf '%s\n' "$topics" |
 		awk '$1 == "moving" && ++n <= 5 { printf " %s", $2 } END { if (n > 5) printf " and %d more", n - 5 }')
+}
+
+# Succeeds once $topics has had one of $known_topics with its id, or most of them by name. Staging and production often
+# share some names.
+is_planned_cluster() {
+	[ -n "$is_known" ] || printf '%s\n' "$known_topics" END "$topics" | awk '
+		$0 == "END" { is_shown = 1 }
+		!is_shown && NF == 2 { id[$1] = $2; count++ }
+		is_shown && $1 == "topics" && ($2 in id) {
+			if ($3 == "-" || id[$2] == "-") named++
+			else if ($3 == id[$2]) found = 1
+		}
+		END { exit !(found || 2 * named > count || !count) }' || return
+	is_known=1
+}
+
+# On another cluster, every drain would look complete, and the saved throttles would overwrite its own.
+require_planned_cluster() {
+	is_planned_cluster || fail "Kafka does not list the topics that this plan has seen." \
+		"Check BOOTSTRAP, and your rights to describe topics. If those topics were deleted, plan again."
 }
 
 ]=]

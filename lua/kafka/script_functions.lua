@@ -101,19 +101,10 @@ select_file() {
 	file=$batch
 }
 
-# Succeeds if Kafka lists a topic that the plan has seen. Otherwise it may be another cluster, where every drain would
-# look complete.
-is_planned_cluster() {
-	printf '%s\n' "$known_topics" END "$topics" | awk '
-		$0 == "END" { is_shown = 1 }
-		!is_shown && NF == 2 { id[$1] = $2 }
-		is_shown && $1 == "topics" && ($2 in id) && ($3 == id[$2] || $3 == "-" || id[$2] == "-") { found = 1 }
-		END { exit !found }'
-}
-
 # Skips the topics that are gone, and succeeds if there are any. A broker's description can lag, so a topic must be gone
 # from three in a row. A call that fails shows nothing.
 skip_gone() {
+	is_planned_cluster || :
 	gone=$(list_gone)
 	for _ in 2 3; do
 		[ -n "$gone" ] || return 1
@@ -121,8 +112,7 @@ skip_gone() {
 		describe_topics || return 1
 		gone=$(list_gone | grep -Fx -e "$gone") || return 1
 	done
-	is_planned_cluster ||
-		fail "Kafka lists none of the topics that this plan has seen. Check BOOTSTRAP, and your rights to describe topics."
+	require_planned_cluster
 	for topic in $gone; do
 		if printf '%s\n' "$topics" | grep -qF "topics $topic "; then
 			echo "Skipping the topic $topic, which was deleted and created again."
@@ -265,6 +255,7 @@ finish() {
 		[ -n "$1" ] || break
 		[ -n "$described" ] || retry describe_topics ||
 			fail "$output" "The topics could not be described, so the drain is not confirmed."
+		require_planned_cluster
 		undrained=$(list_undrained "$1")
 		[ -n "$undrained" ] || break
 		if [ "$look" -eq 3 ]; then

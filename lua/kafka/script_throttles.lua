@@ -163,6 +163,10 @@ restore_throttles() {
 }
 
 if [ "$1" = --restore-throttles ]; then
+	if [ -s "$saved" ]; then
+		retry describe_topics || fail "$output" "The topics could not be described."
+		require_planned_cluster
+	fi
 	restore_throttles || fail "Not all throttles could be restored."
 	echo "No throttle of this script is set."
 	exit

@@ -148,6 +148,8 @@ if arg[1] == "topics" then
 	describe_topics()
 elseif arg[1] == "configs" then
 	configure()
+elseif has("--list") then
+	print(is_reassigning() and "Current partition reassignments:" or "No partition reassignments found.")
 elseif arg[1] == "reassign-partitions" then
 	local action = has("--execute") and execute or verify
 	action(read(option("--reassignment-json-file")).partitions)

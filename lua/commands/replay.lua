@@ -105,12 +105,7 @@ local function starts_with_failure(incident)
       return true
     end
   end
-  for _, event in ipairs(incident.events) do
-    if event.event == "silence" and event.at_s == 0 and not event.group then
-      return true
-    end
-  end
-  return false
+  return next(replay_events.find_silent(incident)) ~= nil
 end
 
 ---@param request veena.CandidateRequest

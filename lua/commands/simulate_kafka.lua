@@ -177,9 +177,6 @@ end
 
 -- ---- after the simulation ----
 
----@class veena.KafkaFile
----@field overfill? string that of its batch
-
 ---@class veena.KafkaSimulation
 ---@field report table
 ---@field first table the cluster before the simulation
@@ -271,9 +268,6 @@ function kafka.finish(plan, o, result)
     plan_files.remove_script(o.batches)
   else
     report.batches = plan_files.write(plan, o.out, o.batches, list)
-    for i, batch in ipairs(list or {}) do
-      report.batches[i].overfill = batch.overfill
-    end
   end
   for _, score in ipairs{ report.before, report.after, report.during } do
     json.array(score.below_min_in_sync_partitions)

@@ -20,6 +20,7 @@ local plan_files = {}
 ---@field save_command? string saves the standing throttles before those
 ---@field restore_command? string
 ---@field excess? string
+---@field overfill? string
 ---@field awaits? string
 
 ---@class veena.FileChange
@@ -36,7 +37,8 @@ local SCRIPT = "run.sh"
 ---@return veena.KafkaFile
 local function summarize(plan, changes, path)
   local summary = { file = path, partitions = #changes, moves = 0, bytes = 0, excess = changes.excess,
-    commands = script.list_commands(plan, changes, path) }
+    overfill = changes.overfill, commands = script.list_commands(plan, changes, path) }
+  summary.save_command, summary.restore_command = script.preserve_throttles(plan, changes, path)
   for _, change in ipairs(changes) do
     summary.moves = summary.moves + #change.added
     summary.bytes = summary.bytes + #change.added * (change.partition.bytes or 0)
@@ -99,13 +101,12 @@ local function add_batches(writes, plan, dir, batches)
       partitions[k] = change.partition
     end
     local summary = summarize(plan, changes, dir .. "/" .. name)
-    summary.save_command, summary.restore_command = script.preserve_throttles(plan, changes, summary.file)
     summary.undo_file = dir .. "/" .. undo_name
     table.insert(writes, { path = summary.file, text = reassignment.encode(plan, partitions, plan.change_of) })
     table.insert(writes, { path = summary.undo_file, text = reassignment.encode(plan, partitions, {}) })
     for_report[i] = summary
-    for_script[i] = summarize(plan, changes, name)
-    for_script[i].commands = script.list_steps(plan, changes, name)
+    for_script[i] = { partitions = summary.partitions, moves = summary.moves, bytes = summary.bytes,
+      awaits = summary.awaits, commands = script.list_steps(plan, changes, name) }
   end
   table.insert(writes, { path = dir .. "/" .. SCRIPT, text = script.build(plan, for_script) })
   return for_report
@@ -139,7 +140,6 @@ function plan_files.write(plan, out, dir, batches)
     table.insert(writes, { path = out, text = encode_all(plan) })
     if plan.changes[1] then
       summaries[1] = summarize(plan, plan.changes, out)
-      summaries[1].save_command, summaries[1].restore_command = script.preserve_throttles(plan, plan.changes, out)
     end
   end
   if dir then

@@ -71,20 +71,6 @@ local function play(fleet, incident)
   fleet.outcome:finish()
 end
 
----These members keep the age of their last heartbeat, so their timeouts do not start again.
----@param incident veena.Incident
----@param group? integer
----@return table<string, true>
-local function list_silent_at_start(incident, group)
-  local is_silent = {}
-  for _, event in ipairs(incident.events) do
-    if event.event == "silence" and event.at_s == 0 and event.group == group then
-      is_silent[event.member] = true
-    end
-  end
-  return is_silent
-end
-
 ---Returns nil if the candidate holds nothing that says where partitions belong.
 ---@param incident veena.Incident
 ---@param first_policies table<string, userdata>
@@ -132,7 +118,7 @@ return function(policies, incident, options)
   local site_tag = (incident.cluster.settings or {}).site_tag or veena.fleet_defaults.site_tag
   local outcome = Outcome.new(held.settings.site_tag and site_tag)
   local timeline = veena.timeline(first_policies, build_cluster(migrate(incident.cluster, false), held.settings),
-    { brokers = choose_brokers(incident.brokers or {}), silent = list_silent_at_start(incident, nil) })
+    { brokers = choose_brokers(incident.brokers or {}), silent = events.find_silent(incident) })
   if options.progress then
     function timeline.run.progress() options.progress(timeline.run.now_s) end
   end
@@ -140,7 +126,7 @@ return function(policies, incident, options)
   for i, group in ipairs(incident.worker_groups or {}) do
     timeline = veena.timeline(first_policies,
       build_cluster(migrate(group.cluster, true), events.worker_settings(held.settings)),
-      { silent = list_silent_at_start(incident, i) })
+      { silent = events.find_silent(incident, i) })
     play({ timeline = timeline, group = i, start_s = group.start_s or 0, held = held, outcome = outcome }, incident)
   end
   local figures = outcome:figures()

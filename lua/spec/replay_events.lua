@@ -334,6 +334,20 @@ function events.concerns(event, group)
   return OF_EVERY_FLEET[event.event] or event.group == group
 end
 
+---Returns the members that are already silent at the start. They keep the age of their last heartbeat.
+---@param incident veena.Incident
+---@param group? integer nil for the brokers
+---@return table<string, true>
+function events.find_silent(incident, group)
+  local is_silent = {}
+  for _, event in ipairs(incident.events) do
+    if event.event == "silence" and event.at_s == 0 and event.group == group then
+      is_silent[event.member] = true
+    end
+  end
+  return is_silent
+end
+
 ---Under other policies an event can be impossible, such as the removal of a broker that still has data. The outcome
 ---then lists it as skipped. A policy's fault and Ctrl-C are tables, and end the replay.
 ---@param fleet veena.ReplayedFleet

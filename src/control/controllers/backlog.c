@@ -82,8 +82,10 @@ static int64_t estimate_time_left(struct passes *p, const struct backlog_turn *t
 		p->pace = (struct move_pace){ 0 };
 	move_pace_add(&p->pace, &sample);
 	const int64_t at_pace_s = move_pace_time_left(&p->pace);
+	if (at_pace_s < 0)
+		return at_pace_s;
 	const int64_t least_s = find_least_time_left(p, &moves);
-	return at_pace_s >= 0 && at_pace_s < least_s ? least_s : at_pace_s;
+	return at_pace_s < least_s ? least_s : at_pace_s;
 }
 
 void backlog_publish(struct passes *p, struct backlog_turn *turn)

@@ -138,8 +138,8 @@ bool pass_propose_for(struct passes *p, enum policy_kind kind, struct str goal, 
                       size_t intents);
 bool pass_propose_as(struct passes *p, const char *actor, unsigned kind, struct entry_builder *b, size_t intents);
 struct node_reply_to pass_reply(struct passes *p, unsigned kind, size_t intents);
-/* The bytes per second to which the target limits its copies; 0 if it has no limit, ignores it, or exempts this one. */
 struct fsm_move;
+/* The bytes per second to which the target limits its copies; 0 if it has no limit, ignores it, or exempts this one. */
 int64_t pass_get_copy_rate(struct passes *p, const struct fsm_move *move);
 /* Is a type held back by a member? Says so in the log; `falls_back`: an older one takes its place. */
 bool pass_held_back(struct passes *p, unsigned type, bool falls_back);

@@ -119,7 +119,11 @@ int spec_update_tally(lua_State *L)
 		absences[i] = (struct tally_absence){ str_of(lua_tostring(L, -1)), time_ms };
 		lua_pop(L, 1);
 	}
-	const struct tally_state state = { v->txn, v->members, str_of(site_tag), absences, count };
+	const struct tally_state state = { .txn = v->txn,
+		                           .members = v->members,
+		                           .site_tag = str_of(site_tag),
+		                           .absences = absences,
+		                           .absence_count = count };
 	if (tally_update(tally, &state, time_ms) != 0)
 		return luaL_error(L, "the state could not be read");
 	return 0;

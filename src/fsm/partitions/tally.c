@@ -187,11 +187,13 @@ static bool has_worker(const struct fsm_members *members, struct str topic)
 	return false;
 }
 
-static void report_change(struct tally *t, const struct fsm_topic *topic, uint32_t partition, struct tally_partition *p)
+static void report_change(const struct update *u, const struct fsm_topic *topic, uint32_t partition,
+                          struct tally_partition *p)
 {
-	const bool is_due = p->reported_ms == 0 || t->time_ms - p->reported_ms >= REPORT_REPEAT_MS;
-	if (t->on_change && is_due && t->on_change(t->context, topic, partition))
-		p->reported_ms = t->time_ms;
+	const struct tally_state *s = u->state;
+	const bool is_due = p->reported_ms == 0 || u->tally->time_ms - p->reported_ms >= REPORT_REPEAT_MS;
+	if (s->on_change && is_due && s->on_change(s->context, topic, partition))
+		p->reported_ms = u->tally->time_ms;
 }
 
 static int update_topic(struct update *u, struct tally_topic *topic, const struct fsm_topic *t)
@@ -211,7 +213,7 @@ static int update_topic(struct update *u, struct tally_topic *topic, const struc
 		struct finding f;
 		rc = examine(u, t, &options, p, &f);
 		if (rc == 0 && record(u->tally, &topic->partitions[p], &f))
-			report_change(u->tally, t, p, &topic->partitions[p]);
+			report_change(u, t, p, &topic->partitions[p]);
 	}
 	return rc;
 }

@@ -35,6 +35,10 @@ struct tally_state {
 	struct str site_tag;
 	const struct tally_absence *absences;
 	size_t absence_count;
+	/* Optional. It is called when a partition's conditions change, unless it has returned true for that partition
+	 * in the last hour. */
+	bool (*on_change)(void *context, const struct fsm_topic *t, uint32_t partition);
+	void *context;
 };
 
 /* Zeroed is empty, and the first update starts the period. */
@@ -43,10 +47,6 @@ struct tally {
 	uint64_t total_ms[TALLY_COUNT];   /* summed over the partitions */
 	uint64_t most[TALLY_COUNT];       /* partitions at one time */
 	uint64_t time_ms;
-	/* Optional. It is called when a partition's conditions change, unless it has returned true for that partition
-	 * in the last hour. */
-	bool (*on_change)(void *context, const struct fsm_topic *t, uint32_t partition);
-	void *context;
 
 	struct buf topics; /* struct tally_topic, by name */
 	uint64_t state_key;

@@ -113,13 +113,10 @@ int incident_count_health(struct incident_outcome *o, struct incident_events *ev
 	}
 	if (rc)
 		return rc;
-	const struct tally_state after = describe(o, &c->after, &events->silences);
-	o->tally.on_change = on_change;
-	o->tally.context = &listener;
-	rc = tally_update(&o->tally, &after, c->time_ms);
-	o->tally.on_change = NULL;
-	o->tally.context = NULL;
-	return rc;
+	struct tally_state after = describe(o, &c->after, &events->silences);
+	after.on_change = on_change;
+	after.context = &listener;
+	return tally_update(&o->tally, &after, c->time_ms);
 }
 
 int incident_count_outage(struct incident_outcome *o, const struct incident_events *events,

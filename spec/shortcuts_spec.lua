@@ -272,6 +272,28 @@ describe("a rule on a large cluster", function()
     end
   end)
 
+  it("uses every pass, although the topics that the last one has corrected are examined first", function()
+    local description = { members = {}, topics = {}, assignments = {}, settings = { max_moves = 1000 } }
+    for i = 1, 48 do
+      description.members[i] = { id = "b" .. i }
+    end
+    for t = 1, 600 do
+      description.topics[t] = { name = "t" .. t, partitions = 24, replicas = 2 }
+      for number = 0, 23 do
+        local replicas = { { id = "b" .. number + 25 }, { id = "b" .. number + 1 } }
+        table.insert(description.assignments, { topic = "t" .. t, partition = number, owner_id = replicas[1].id,
+          replicas = replicas })
+      end
+    end
+    local c = veena.cluster(description)
+    local function count_corrections(passes)
+      local _, final = veena.simulate({ layout = layout 'm.id == "b1"' }, c, { passes = passes, skips_scores = true })
+      return 600 - final:counts("b1").replicas
+    end
+    assert(count_corrections(1) < 550, "one pass is enough, so the cluster is too small for this test")
+    assert.equal(600, count_corrections(2))
+  end)
+
   it("moves nothing if it forbids only new replicas", function()
     assert.same({}, veena.simulate({ layout = layout 'm.id == "b1" and m ~= from' }, build(8)).moves)
   end)

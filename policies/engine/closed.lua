@@ -11,7 +11,7 @@ local search = require "engine.search"
 
 local closed = {}
 
-local TOPICS = 32 -- to ask about, of those that the member holds and then of the others
+local TOPICS = 32 -- to ask about, of those that the donor holds and of those that the receiver does
 
 ---Returns the rule that keeps the topic's replicas off the member, false if none does, or nil if it holds them all.
 ---@type fun(plan: engine.Plan, entry: engine.Holding, from: engine.Member, to: engine.Member): engine.Goal|false|nil
@@ -30,27 +30,40 @@ local function ask_about_topic(plan, entry, from, to)
   return nil
 end
 
----A member that is open to only a few topics usually holds those, so they are asked about first.
----@type fun(plan: engine.Plan, from: engine.Member, to: engine.Member): engine.Goal|false
-local function sample(plan, from, to)
+---Asks about topics that `holder` has. Returns as ask_about_topic does, for all of them together.
+---@type fun(plan: engine.Plan, holder: engine.Member, from: engine.Member, to: engine.Member): engine.Goal|false|nil
+local function ask_about_topics(plan, holder, from, to)
   local offered = model.holdings(plan, from)
-  local closed_by = false ---@type engine.Goal|false
-  for _, entries in ipairs{ model.holdings(plan, to).entries, offered.entries } do
-    local left = TOPICS
-    for listed in search.rotate(plan, entries) do
-      local entry = offered.by_topic[listed.topic]
-      local answer = entry and ask_about_topic(plan, entry, from, to)
-      if answer == false then
-        return false
-      end
-      closed_by = answer or closed_by
-      left = left - 1
-      if left == 0 then
-        break
-      end
+  local closed_by
+  local left = TOPICS
+  for listed in search.rotate(plan, model.holdings(plan, holder).entries) do
+    local entry = offered.by_topic[listed.topic]
+    local answer = entry and ask_about_topic(plan, entry, from, to)
+    if answer == false then
+      return false
+    end
+    closed_by = answer or closed_by
+    left = left - 1
+    if left == 0 then
+      break
     end
   end
   return closed_by
+end
+
+---A member that is open to only a few topics usually holds those. They are asked about last, because reading what
+---every receiver holds would use up the search's work.
+---@type fun(plan: engine.Plan, from: engine.Member, to: engine.Member): engine.Goal|false
+local function sample(plan, from, to)
+  local closed_by = ask_about_topics(plan, from, from, to)
+  if closed_by == false then
+    return false
+  end
+  local closed_to_own = ask_about_topics(plan, to, from, to)
+  if closed_to_own == nil then
+    return closed_by or false
+  end
+  return closed_to_own
 end
 
 ---Returns the rule that seems to keep every replica off `to`, or nil. The first `from` of a pass supplies the sample.

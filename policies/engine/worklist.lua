@@ -143,16 +143,19 @@ end
 
 ---Returns what an item that has taken a shortcut counts against the run's limit. Its low `effort` lets a run go much
 ---further. That is worth the time in an audit, and in a pass that has findings, but too few for its slots. While
----replicas keep moving, the findings are likely to have targets, so a pass stops as soon as it has enough.
+---replicas keep moving, the findings are likely to have targets, so a pass stops as soon as it has enough. It must get
+---past the items that those moves have corrected, or the balance would take the slots of every second pass.
 ---@type fun(plan: engine.Plan, batch: engine.Batch, item: engine.Item, effort: integer): integer
 local function weigh_shortcut(plan, batch, item, effort)
   local is_plenty = worklist.is_plenty(plan, batch.found)
   if is_plenty and not batch.is_whole and clock.has_just_moved(plan, model.totals(plan)) then
     return EXAMINED
-  elseif is_plenty or item.state == "settled" or batch.found == 0 and not plan.is_audit then
+  elseif is_plenty or item.state == "settled" then
     return item.count
+  elseif batch.found > 0 or plan.is_audit or not batch.is_whole and clock.has_just_moved(plan, model.totals(plan)) then
+    return effort
   end
-  return effort
+  return item.count
 end
 
 -- Examines items until about `limit` partitions are done, and returns that number. It always takes one item, so that

@@ -49,7 +49,7 @@ for brokers in SIZES:gmatch("%d+") do
 		-- Realistic brokers need a pass for every copy, so these fleets have fewer partitions, and large ones one seed.
 		if PARTS:find("copies") then
 			print_rows({ brokers = brokers, partitions = 21 * math.min(brokers, 40), disks = disks,
-				seeds = brokers <= 12 and SEEDS or 1 }, { "removal", "replacement" })
+				seeds = brokers <= 30 and SEEDS or 1 }, { "removal", "replacement" })
 		end
 	end
 end

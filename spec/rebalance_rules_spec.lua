@@ -403,24 +403,40 @@ describe("the guide's example", function()
   end
   file:close()
 
-  local kit = setmetatable({ policy = function() return veena.policy{ source = blocks[1] } end }, { __index = veena })
-  local env = setmetatable({ require = function() return kit end }, { __index = _ENV })
-  assert(load(blocks[2], "@rebalance_spec.lua", "t", env))()
+  local rebalance = veena.policy{ source = blocks[1] }
+  local MIDNIGHT = 1700006400 -- Wednesday, 2023-11-15 00:00 UTC
 
-  it("with three rules limits, spares and orders", function()
-    local policy = veena.policy{ source = blocks[3] }
+  -- Three brokers have four replicas each, and an empty fourth one has just joined.
+  local function grown_at(now)
+    local cluster = veena.settle({}, veena.cluster{ now = now, members = { "b1", "b2", "b3" },
+      topics = { { name = "orders", partitions = 6, replicas = 2 } } })
+    return cluster:with{ members = { "b4" } }
+  end
+
+  it("holds the balance by day, but not a drain", function()
+    local noon = grown_at(MIDNIGHT + 12 * 3600)
+    assert.equal("held", veena.try(rebalance, noon).state)
+    assert.equal("drain", veena.try(rebalance, noon:after{ draining = { "b1" } }).intents[1].cause)
+  end)
+
+  it("fills the new broker after midnight", function()
+    local t = veena.timeline({ rebalance = rebalance }, grown_at(MIDNIGHT - 600))
+    assert.equal(0, t:advance(590).cluster:counts("b4").replicas)
+    assert.equal(3, t:advance(60).cluster:counts("b4").replicas)
+  end)
+
+  it("with two rules limits and orders", function()
+    local policy = veena.policy{ source = blocks[2] }
     local first = many("first", 1, "a")
     first.labels = { priority = "2" }
     local c = fleet("abc", { many("t", 30, "a"), first })
     assert.equal("first t", copies(veena.try(policy, c:after{ draining = { "a" } })))
-    c = c:with{ members = { { id = "a", stats = { latency_ms = 80 } } } }
-    assert.matches("spare_busy holds back .*: a is slow", veena.try(policy, c).reason)
   end)
 
   it("for rates slows one broker, and starts ten moves in ten minutes", function()
     local c = fleet("abc", { many("t", 30, "a") }):with{ members = { { id = "b", tags = { disk = "hdd" } } } }
     local b = veena.brokers(c)
-    assert.equal(10, #b:run({ rebalance = veena.policy{ source = blocks[4] } }, 590).moves)
+    assert.equal(10, #b:run({ rebalance = veena.policy{ source = blocks[3] } }, 590).moves)
     assert.same({ 30e6, 0 }, { b:max_copy_rate("b"), b:max_copy_rate("c") })
   end)
 end)

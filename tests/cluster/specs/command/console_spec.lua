@@ -126,13 +126,22 @@ describe("the console", function()
 	end)
 end)
 
+local ROLLING_RESTART = [[
+for _, m in ipairs(members()) do
+  if m.kind == "broker" then
+    members.maintenance("start", m.id, { reason = "upgrade", wait = true })
+    assert(os.execute("ssh " .. m.id .. " systemctl restart broker"))
+    members.maintenance("stop", m.id, { wait = true })
+  end
+end]]
+
 describe("the guide to the REPL", function()
 	harness.case("shows what its tasks print #extended", { nodes = 1, flags = { "--own-partitions", "off" } }, function(c)
 		local sh, ports, tasks = shell(c), harness.proc.free_ports(3), {}
 		for input, shown in harness.read("docs/operations/cli.md"):gmatch("```lua\n(.-)\n```\n\n```text\n(.-)\n```") do
 			table.insert(tasks, { input = input, shown = shown })
 		end
-		assert.equal(5, #tasks)
+		assert.equal(2, #tasks)
 		sh:ok("veena settings set failover_after_s=3 member_heartbeat_ms=500 && veena control pause rebalance test")
 		-- Each loop is a broker's systemd unit, and `ssh` restarts it.
 		local function start_broker(i)
@@ -146,11 +155,10 @@ describe("the guide to the REPL", function()
 		for i = 1, 3 do start_broker(i) end
 		sh:ok("chmod +x ssh && veena topics create orders --replicas 3 && veena topics create clicks --replicas 2 "
 			.. "--labels team=web && veena topics create views --replicas 3 --labels team=web")
-		sh:ok("seq 3000 | example-broker produce clicks 1 && seq 2000 | example-broker produce orders 0 && "
-			.. "seq 1000 | example-broker produce views 2 && touch b3.off && kill $(<b3.pid)")
+		sh:ok("touch b3.off && kill $(<b3.pid)")
 		local program = ("PATH=%s:$PATH %sveena --url 127.0.0.1:%d"):format(c.dir, BIN, c.nodes[1].http_port)
 		with_screen(c, 120, 60, function(s)
-			for i = 1, 4 do
+			for i = 1, #tasks do
 				harness.eventually(10000, tasks[i].shown, function()
 					local printed = s:run(tasks[i].input)
 					return printed == tasks[i].shown, printed
@@ -158,7 +166,7 @@ describe("the guide to the REPL", function()
 			end
 			sh:ok("rm b3.off")
 			start_broker(3)
-			assert.equal(tasks[5].shown, (s:run(tasks[5].input, 30000):gsub("waiting: [^\n]*\n", "")))
+			assert.matches("maintenance ended: b3$", s:run(ROLLING_RESTART, 30000))
 		end, "", program)
 		assert.matches("^b1 systemctl.*\nb2 .*\nb3 [^\n]*\n$", harness.read(c.dir .. "/restarts"))
 		assert.equal(604800000, c:leader():get("/v1/topics/clicks", 200).json.retention_ms)

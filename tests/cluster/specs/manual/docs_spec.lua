@@ -106,15 +106,7 @@ local DEFAULT_ADDRESSES = "VEENA_URL=http://127.0.0.1:7942 VEENA_HTTP=127.0.0.1:
 local FLEET_FUNCTIONS = ([[make() { case $1 in fleet) %s ;; fleet-clean) %s ;; *) false ;; esac; }]])
 	:format(read("contrib/go/go.mk"):match("\nfleet:.-BIN=%S+ ([^\n]+)\nfleet%-clean:[^\n]*\n\t@([^\n]+)"))
 
-local GETTING_STARTED, BROKER_TOUR = "docs/getting-started.md", "Brokers and records"
-
-local function steps_of_getting_started(is_broker_tour)
-	local steps = {}
-	for _, step in ipairs(page.steps(GETTING_STARTED)) do
-		if (step.section == BROKER_TOUR) == is_broker_tour then table.insert(steps, step) end
-	end
-	return steps
-end
+local GETTING_STARTED = "docs/getting-started.md"
 
 -- Any shard may go to any worker, so a table counts by its sorted rows, without the random ends of the workers' ids.
 local function summarize_shards(text)
@@ -179,7 +171,7 @@ describe("the commands in", function()
 		assert(os.execute(("ln -s $PWD/contrib %s/"):format(c.dir)))
 		run(c, { command = FLEET_FUNCTIONS })
 		local _ <close> = setmetatable({}, { __close = function() execute(c, "make fleet-clean") end })
-		local steps = steps_of_getting_started(true)
+		local steps = page.steps(GETTING_STARTED)
 		assert(#steps < 14, "the tour is too long")
 		local remove = table.remove(steps)
 		for _, step in ipairs(steps) do
@@ -210,25 +202,6 @@ describe("the commands in", function()
 		run(c, { command = "mkdir kept && ! FLEET=kept contrib/go/fleet remove && test -d kept" })
 		run(c, remove)
 		run(c, { command = 'test ! -e data-fleet && ! pgrep -f "$PWD/[d]ata-fleet"' })
-	end)
-
-	harness.case("getting-started.md work", { nodes = 5, start = false }, function(c)
-		open_terminal(c, DEFAULT_ADDRESSES)
-		local steps = steps_of_getting_started(false)
-		for _, step in ipairs(steps) do
-			local line, shown = translate(c, step.command), page.normalize(table.concat(step.prints, "\n"))
-			if line:find("^build/veenad ") then
-				spawn(c, "exec " .. line, c.nodes[1].log_path)
-			else
-				-- Servers take a moment to start, join and become voters.
-				harness.eventually(20000, line, function()
-					local code, output = execute(c, line:gsub("^%u=", "export %0"))
-					local is_expected = shown == "" and not output:find('"code":', 1, true) or shown == page.normalize(output)
-					return code == 0 and is_expected, output
-				end)
-			end
-		end
-		assert(#steps >= 13, "commands were skipped")
 	end)
 
 	harness.case("the HTTP API's guide work", { nodes = 1, auth = "secret", tls = true }, function(c)
@@ -273,13 +246,11 @@ describe("the commands in", function()
 			if step.section == "Three servers" and steps[i + 1].section ~= step.section then
 				local access = page.steps_between("docs/operations/security.md", nil, "Rotate certificates and secrets")
 				for _, each in ipairs(access) do run(c, each) end
-				for _, name in ipairs { "reference/protocol", "operations/cli",
-					"reference/configuration" } do
+				for _, name in ipairs { "operations/cli", "reference/configuration" } do
 					run_page(c, "docs/" .. name .. ".md")
 				end
-				-- Those pages leave a stopped broker and its topics, and the procedures expect a healthy cluster.
+				-- Those pages leave topics, and the procedures expect a healthy cluster.
 				run(c, { command = "for t in $(veena topics list -o name); do veena --yes topics delete $t; done" })
-				run(c, { command = "veena --yes decommission b1 --wait" })
 				run(c, { command = "veena settings set dead_after_s=10" }) -- shortens the replacement
 			elseif step.command:find("^%(set") and step.section == "Rotate certificates and secrets" then
 				run(c, { command = WRITE_EVERYWHERE })

@@ -433,6 +433,18 @@ describe("the guide's example", function()
     assert.equal("first t", copies(veena.try(policy, c:after{ draining = { "a" } })))
   end)
 
+  it("can be extended by a rule that reads the source's load", function()
+    local policy = veena.policy{ source = [[--!veena 2
+      return require("shipped.rebalance").with{
+        name = "spare_busy",
+        may_start = function(plan, move)
+          return (move.source.stats.latency_ms or 0) < 50, move.source.id .. " is slow"
+        end,
+      }]] }
+    local c = fleet("abc", { many("t", 30, "a") }):with{ members = { { id = "a", stats = { latency_ms = 80 } } } }
+    assert.matches("spare_busy holds back .*: a is slow", veena.try(policy, c).reason)
+  end)
+
   it("for rates slows one broker, and starts ten moves in ten minutes", function()
     local c = fleet("abc", { many("t", 30, "a") }):with{ members = { { id = "b", tags = { disk = "hdd" } } } }
     local b = veena.brokers(c)

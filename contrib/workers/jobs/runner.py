@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """A job runner whose state is in PostgreSQL. libpq's variables, such as PGHOST, select the database.
 
+    veena topics create jobs --partitions 16 --stateless
     psql -f schema.sql
     veena worker --topic jobs -- ./runner.py
     ./runner.py submit TOPIC SHARD_COUNT ACCOUNT AMOUNT

@@ -135,6 +135,14 @@ for _, m in ipairs(members()) do
   end
 end]]
 
+local ROLLING_RESTART_OUTPUT = [[
+in maintenance for 1h and ready to stop: b1
+maintenance ended: b1
+in maintenance for 1h and ready to stop: b2
+maintenance ended: b2
+in maintenance for 1h and ready to stop: b3
+maintenance ended: b3]]
+
 describe("the guide to the REPL", function()
 	harness.case("shows what its tasks print #extended", { nodes = 1, flags = { "--own-partitions", "off" } }, function(c)
 		local sh, ports, tasks = shell(c), harness.proc.free_ports(3), {}
@@ -166,7 +174,7 @@ describe("the guide to the REPL", function()
 			end
 			sh:ok("rm b3.off")
 			start_broker(3)
-			assert.matches("maintenance ended: b3$", s:run(ROLLING_RESTART, 30000))
+			assert.equal(ROLLING_RESTART_OUTPUT, (s:run(ROLLING_RESTART, 30000):gsub("waiting: [^\n]*\n", "")))
 		end, "", program)
 		assert.matches("^b1 systemctl.*\nb2 .*\nb3 [^\n]*\n$", harness.read(c.dir .. "/restarts"))
 		assert.equal(604800000, c:leader():get("/v1/topics/clicks", 200).json.retention_ms)

@@ -78,6 +78,8 @@ local WRITE_EVERYWHERE = [[for url in $(echo $VEENA_URL | tr , ' '); do
 	veena --url $url topics create probe && veena --url $url --yes topics delete probe || exit
 done]]
 
+local CHECK_VOTERS = "veena health --wait | grep '^voters  *3 of 3 healthy, fault tolerance 1$' && veena servers"
+
 -- After a recovery or restore, these partitions have no leader, and their broker is down.
 local ADD_PARTITIONS = ([[veena topics create held --partitions 2 --replicas 1
 veena run %s/contrib/datanode/datanode.lua --id b9 --addr 127.0.0.1:9009 --root held >b9.log 2>&1 &
@@ -204,6 +206,29 @@ describe("the commands in", function()
 		run(c, { command = 'test ! -e data-fleet && ! pgrep -f "$PWD/[d]ata-fleet"' })
 	end)
 
+	harness.case("setup.md start three servers on one machine", { nodes = 4, start = false }, function(c)
+		open_terminal(c)
+		local init = assert(read("docs/operations/setup.md"):match("`(veena init [^`]+ %-%-in%-place)`"))
+		init = init:gsub(":79(%d)3", function(tens) return ":" .. c.nodes[tens - 3].cluster_port end)
+		local code, printed = execute(c, translate(c, init))
+		assert(code == 0, printed)
+		local servers = {}
+		for start in printed:gmatch("\n  %((set %-a; [^\n]+)%) &") do
+			table.insert(servers, spawn(c, start, c.nodes[#servers + 2].log_path))
+		end
+		assert.equal(3, #servers)
+		run(c, { command = assert(printed:match("\nconnect:\n  ([^\n]+)")) })
+		run(c, { command = CHECK_VOTERS })
+		run(c, { command = WRITE_EVERYWHERE })
+		run(c, { command = "veena servers transfer n3 && veena servers | grep 'n3 .*leader'" })
+
+		proc.kill(servers[3], proc.SIGKILL)
+		harness.eventually(30000, "a write without the former leader", function()
+			local status, output = execute(c, "veena topics get payments || veena topics create payments")
+			return status == 0, output
+		end)
+	end)
+
 	harness.case("the HTTP API's guide work", { nodes = 1, auth = "secret", tls = true }, function(c)
 		c:leader()
 		open_terminal(c, ("VEENA_URL=https://127.0.0.1:%d VEENA_CACERT=%s VEENA_USER=admin VEENA_PASSWORD=secret")
@@ -244,6 +269,7 @@ describe("the commands in", function()
 			if step.command == "veena backup tuesday.backup" then run(c, { command = ADD_PARTITIONS }) end
 			run(c, step)
 			if step.section == "Three servers" and steps[i + 1].section ~= step.section then
+				run(c, { command = CHECK_VOTERS })
 				local access = page.steps_between("docs/operations/security.md", nil, "Rotate certificates and secrets")
 				for _, each in ipairs(access) do run(c, each) end
 				for _, name in ipairs { "operations/cli", "reference/configuration" } do

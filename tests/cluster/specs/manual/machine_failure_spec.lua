@@ -31,6 +31,10 @@ describe("the guide to a dead machine", function()
 		end
 		follow(sh, "docs/operations/replication.md")
 		sh:ok("veena health --wait")
+		local simulate = assert(harness.read("docs/operations/replication.md"):match("`(veena simulate %-%-fail [^`]+)`"))
+		local preview = sh:ok(simulate)
+		assert.matches("\noffline +0 %-> 0 of 4 partitions\nunder replicated +0 %-> 4 of 4 partitions\n", preview)
+		assert.not_matches("\nbelow", preview)
 
 		harness.proc.kill(pids.b1, harness.proc.SIGKILL)
 		follow(sh, "docs/operations/machine-failure.md")

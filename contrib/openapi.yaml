@@ -6611,6 +6611,7 @@ components:
         leader_changes: { type: integer, format: int64, minimum: 0 }
         offline_ms: { type: integer, format: int64, minimum: 0 }
         shard_moves: { type: integer, format: int64, minimum: 0 }
+        shard_times: { type: array, items: { $ref: "#/components/schemas/shard_times" } }
         under_replicated_at_end: { type: integer, format: int64, minimum: 0 }
         under_replicated_ms: { type: integer, format: int64, minimum: 0 }
         unprotected_at_end: { type: integer, format: int64, minimum: 0 }
@@ -6630,6 +6631,7 @@ components:
         - unprotected_at_end
         - draining_ms
         - draining_at_end
+        - shard_times
     replica:
       type: object
       properties:
@@ -7116,6 +7118,13 @@ components:
         token: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
       required: [topic, partition, token, state]
+    shard_times:
+      type: object
+      properties:
+        start_ms: { type: integer, format: int64, minimum: 0 }
+        stop_ms: { type: integer, format: int64, minimum: 0 }
+        topic: { type: string }
+      required: [topic]
     side_effects:
       type: object
       properties:

@@ -213,6 +213,41 @@ describe("the times of a replay", function()
     assert.equal(4, capped.down_at_end)
   end)
 
+  describe("with shards that take time to start and stop", function()
+    -- Three workers have eight shards each, and the topic has three slots for moves.
+    local function replay(event, start_s, stop_s, settings)
+      local group = { members = {}, topics = { { name = "jobs", partitions = 24 } } }
+      for i = 1, 3 do
+        group.members[i] = { id = "w" .. i, kind = "worker" }
+      end
+      group.assignments = veena.settle({}, veena.cluster(group)):assignments("jobs")
+      return veena.replay({}, { duration_s = 60, cluster = {},
+        worker_groups = { { cluster = group, shard_times = { start_s = start_s, stop_s = stop_s } } },
+        events = { { at_s = 5, event = event, member = "w1", group = 1 } } }, { settings = settings })
+    end
+
+    it("include the start after a failover", function()
+      for _, start_s in ipairs{ 0, 2.03, 12.5 } do
+        assert.near(8 * start_s, replay("silence", start_s, 0).offline_s, 0.5)
+      end
+    end)
+
+    it("let each start and stop hold a slot of a drain", function()
+      -- The shards leave in three rounds, of three, three and two.
+      assert.near(3 * 2 + 2 * 4, replay("drain", 2, 0).draining_s, 1.5)
+      assert.near(3 * 3 + 3 * 8 + 2 * 13, replay("drain", 2, 3).draining_s, 1.5)
+      assert.equal(0, replay("drain", 2, 3).down_s)
+    end)
+
+    it("gain nothing from more moves in flight if a handover takes no time", function()
+      assert.near(replay("drain", 2, 0).draining_s, replay("drain", 2, 0, { max_transfers = 1 }).draining_s, 1)
+    end)
+
+    it("reject a negative time", function()
+      assert.error_matches(function() replay("drain", -1, 0) end, "shard_times")
+    end)
+  end)
+
   it("show what a rebuild gains", function()
     local past = veena.replay({}, in_racks({ B1_DIES }, 605))
     assert.near(6 * 600, past.under_replicated_s, 1)

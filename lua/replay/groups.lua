@@ -5,7 +5,7 @@
 local maps = require "veena.spec.maps"
 
 ---@class veena.ReplayGroups
----@field list { start_s: number?, cluster: table }[]
+---@field list veena.IncidentGroup[]
 ---@field package start table the brokers' description
 ---@field package topics table<string, table> the records of the stateless topics
 ---@field package group_of table<string, integer> by topic

@@ -6,6 +6,7 @@ local figures = require "veena.replay.figures"
 local format_bytes = require "veena.format_bytes"
 local maps = require "veena.spec.maps"
 local replay_events = require "veena.spec.replay_events"
+local shard_times = require "veena.replay.shard_times"
 local spec = require "veena.spec"
 
 ---@class veena.Translation
@@ -267,15 +268,20 @@ local function list_assumptions(incident, load)
   if load.has_sizes then
     local copy_rate = spec.brokers(spec.cluster{}, incident.brokers).options.copy_rate
     sizes = ("The log has no load reports. Sizes and load are today's, and a broker receives copies at %s/s.")
-      :format(format_bytes(copy_rate)) .. " A lower max_copy_rate slows them."
+      :format(format_bytes(copy_rate)) .. " A lower max_copy_rate slows them to their end,"
+      .. " although real brokers do not limit a copy's last seconds."
   end
   local assumptions = {
     sizes,
     "The log has no slowness. No broker was slow or had a faulty replica, and one that returned caught up at once.",
     "A silence that ended before the cluster noticed it is not replayed, unless the broker had crashed.",
   }
+  for _, group in ipairs(incident.worker_groups) do
+    if group.cluster.topics[1] then
+      table.insert(assumptions, shard_times.describe(group))
+    end
+  end
   if incident.worker_groups[1] then
-    table.insert(assumptions, "A shard starts and stops at once, and never fails.")
     table.insert(assumptions, "A worker that expired had crashed. If it had only paused, a longer failover_after_s"
       .. " could have kept its shards in place, which the replay does not show.")
   end
@@ -303,7 +309,10 @@ return function(history, today, brokers)
   refresh_heartbeats(history)
   clear_maintenance_drains(history.worker_groups)
   clear_transient_faults(history.view)
+  local measured = history.outcome.shard_times or {} -- A server of 0.7.0 measures none.
+  history.events = shard_times.drop_usual_starts(history.events, measured)
   local events, not_replayed = translate_events(history, groups, load)
+  shard_times.add_to(groups.list, measured)
   local policies = {}
   for _, kind in ipairs(replay_events.KINDS) do
     policies[kind] = history.policies[kind]

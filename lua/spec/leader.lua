@@ -15,6 +15,7 @@ local IDLE_PASSES_MAX = 20 -- in a row, while the policy reports that it is sear
 local LIMIT_S = 7 * 86400
 local EXACT_S = 900 -- For this long after a fault, the clock ticks every second. Then the steps grow.
 local EVENT_S = 3 -- in which a broker that has returned catches up, and gets its leaderships back
+local HEARTBEAT_S = 0.02 -- in which a worker learns of a change, and responds
 local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then is taken to leave it alone.
 
 ---@class veena.TurnOptions
@@ -53,6 +54,7 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field ignores_rules? boolean the engine asks no rule of the rebalance
 ---@field unfinished? table<string, table> by TOPIC/PARTITION, the copies that ideal brokers leave to realistic ones
 ---@field sees_dead? boolean the liveness policy has a rule for dead members
+---@field has_shard_times? boolean its workers take time to start and stop a shard
 ---@field owed_moves integer how many of the moves that the last pass wanted have yet to start
 ---@field active_s number when a timeline with realistic brokers last had a change or an event
 ---@field report table
@@ -60,6 +62,10 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field observe? fun(turn: veena.Turn)
 local Run = setmetatable({}, Events)
 Run.__index = Run
+
+---@class veena.ShardTimes
+---@field start_s number from a shard's assignment until it runs
+---@field stop_s number from the request to release a shard until its work has ended
 
 ---@class veena.RunLimits
 ---@field passes? integer
@@ -180,6 +186,13 @@ function Run:use(brokers)
   brokers.overfills = report.overfills
   controller.register_members(self.cluster)
   return self
+end
+
+---Lets the workers take time to start and stop a shard. Otherwise each handover and each start takes one pass.
+---@param times veena.ShardTimes
+function Run:set_shard_times(times)
+  controller.set_shard_times(self.cluster, times.start_s, times.stop_s)
+  self.has_shard_times = true
 end
 
 -- ---- the report ----
@@ -456,6 +469,17 @@ local function pace_timeline(run, _, turn, idle)
   return math.max(1, math.ceil(math.min(step, next_copy_s or step, until_measure_ends_s(run))))
 end
 
+---Workers respond to a change at once, and the leader plans again as soon as a shard has started or stopped.
+---@param run veena.Run
+---@param idle integer
+---@return number seconds until the next pass
+local function pace_shards(run, _, _, idle)
+  if idle == 0 then
+    return HEARTBEAT_S
+  end
+  return math.max(HEARTBEAT_S, math.min(PASS_S, controller.next_shard_s(run.cluster) or PASS_S))
+end
+
 local function default_quiet_s(run)
   local options = run.brokers and run.brokers.options
   return options and options.keep_s + options.late_s + 4 * options.report_s or 0
@@ -471,6 +495,8 @@ function Run:settle(limits)
     pace = pace_timeline
   elseif brokers then
     pace = pace_realistic
+  elseif self.has_shard_times then
+    pace = pace_shards
   end
   local quiet_s = limits.quiet_s or default_quiet_s(self)
   local stop = self.now_s + (limits.run_s or limits.limit_s or brokers and LIMIT_S or math.huge)

@@ -9,10 +9,15 @@ local maps = require "veena.spec.maps"
 local migration = require "veena.spec.replay_migration"
 local veena = require "veena.spec"
 
+---@class veena.IncidentGroup
+---@field cluster table its workers and topics
+---@field start_s? number when it got its first worker, if that was during the period
+---@field shard_times? veena.ShardTimes
+
 ---@class veena.Incident
 ---@field duration_s number
 ---@field cluster table the brokers at the start, as veena.cluster takes them
----@field worker_groups? { start_s: number?, cluster: table }[] one with `start_s` got its first worker then
+---@field worker_groups? veena.IncidentGroup[]
 ---@field policies? table<string, table> the texts that were active at the start, by kind, except the built-in ones
 ---@field brokers? veena.BrokerOptions
 ---@field events veena.IncidentEvent[] in the order of their times
@@ -127,6 +132,9 @@ return function(policies, incident, options)
     timeline = veena.timeline(first_policies,
       build_cluster(migrate(group.cluster, true), events.worker_settings(held.settings)),
       { silent = events.find_silent(incident, i) })
+    if group.shard_times then
+      timeline.run:set_shard_times(group.shard_times)
+    end
     play({ timeline = timeline, group = i, start_s = group.start_s or 0, held = held, outcome = outcome }, incident)
   end
   local figures = outcome:figures()

@@ -150,7 +150,8 @@ return {
 		features?:string[] text?]],
 	replay_outcome = [[dead_marks:dead_mark[] copies:uint leader_changes:uint shard_moves:uint offline_ms:uint
 		below_min_in_sync_ms:uint down_ms:uint down_at_end:uint under_replicated_ms:uint under_replicated_at_end:uint
-		unprotected_ms:uint unprotected_at_end:uint draining_ms:uint draining_at_end:uint]],
+		unprotected_ms:uint unprotected_at_end:uint draining_ms:uint draining_at_end:uint shard_times:shard_times[] ]],
+	shard_times = "topic start_ms?:uint stop_ms?:uint",
 	dead_mark = "member time_ms:uint",
 	setting = "name value:int",
 	fleet_setting = "name:(site_tag,subsite_tags,pool_tag,weight_tag,max_disk) value:string|number",

@@ -76,6 +76,8 @@ struct spec_cluster {
 	struct buf registrations;          /* of struct spec_registration, while it is described */
 	struct spec_leader *leader;        /* NULL until the controllers run */
 	uint64_t changes;                  /* counts the entries that were more than heartbeats of brokers */
+	uint64_t shard_start_ms;           /* how long its workers take to start a shard, */
+	uint64_t shard_stop_ms;            /* and to stop one for a handover */
 	int64_t ahead;                     /* of the view's index is the store's */
 };
 
@@ -269,7 +271,9 @@ LUA_JUMPS void spec_register_worker(lua_State *L, struct spec_cluster *c, const 
 bool spec_is_stopping(const struct cluster_view *v, const struct fsm_member *m);
 /* Tracks the shards of a worker that may be about to end. */
 LUA_JUMPS void spec_track_worker(lua_State *L, struct spec_cluster *c, struct str id);
-/* Adds the owner's release of a moving shard, if the target has confirmed the move. */
+/* The time that the shard still needs to start, or to stop for a handover. */
+uint64_t spec_shard_wait_ms(const struct spec_cluster *c, struct str topic, uint32_t partition);
+/* Adds the owner's release of a moving shard, if the target has confirmed the move and the shard has stopped. */
 LUA_JUMPS void spec_release_shard(lua_State *L, struct spec_cluster *c, struct str topic, uint32_t partition);
 
 /* These need the open view of `c`, and apply their commands. */

@@ -7,9 +7,11 @@
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
 #include "fsm/partitions/tally.h"
+#include "fsm/workers/runs.h"
 #include "model/commands.h"
 
 #define TALLY_TYPE "veena.tally"
+#define SHARD_TIME_MAX_S 1e9
 
 enum { AT_CLUSTER = 1, AT_NAME, AT_FIELDS };
 
@@ -81,6 +83,44 @@ int spec_declare_features(lua_State *L)
 	const struct str_list names = spec_check_ids(L, c);
 	spec_set_features(L, c, id, broker_features_parse(&names));
 	return 0;
+}
+
+/* ---- The times of shards ---- */
+
+enum { AT_START_S = 2, AT_STOP_S };
+
+static LUA_JUMPS uint64_t check_shard_time_ms(lua_State *L, int arg)
+{
+	const double seconds = luaL_checknumber(L, arg);
+	if (!(seconds >= 0 && seconds <= SHARD_TIME_MAX_S))
+		luaL_error(L, "replay: `start_s` and `stop_s` of `shard_times` must be from 0 to 1e9 seconds");
+	return (uint64_t)llround(seconds * 1000);
+}
+
+int spec_set_shard_times(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, AT_CLUSTER);
+	c->shard_start_ms = check_shard_time_ms(L, AT_START_S);
+	c->shard_stop_ms = check_shard_time_ms(L, AT_STOP_S);
+	return 0;
+}
+
+int spec_next_shard_s(lua_State *L)
+{
+	const struct spec_cluster *c = spec_check_cluster(L, AT_CLUSTER);
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	uint64_t least_ms = UINT64_MAX;
+	for (int rc = fsm_runs_open(&it, c->view.txn, NULL); rc == 0 && fsm_place_next(&it, &at) == 0;) {
+		const uint64_t wait_ms = spec_shard_wait_ms(c, at.topic, at.partition);
+		if (wait_ms > 0 && wait_ms < least_ms)
+			least_ms = wait_ms;
+	}
+	fsm_place_close(&it);
+	if (least_ms == UINT64_MAX)
+		return 0;
+	lua_pushnumber(L, (lua_Number)least_ms / 1000);
+	return 1;
 }
 
 /* ---- The tally ---- */

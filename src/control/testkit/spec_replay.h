@@ -11,6 +11,10 @@ LUA_JUMPS int spec_submit(lua_State *L);
 LUA_JUMPS int spec_mark_unresponsive(lua_State *L);
 /* controller.declare_features(cluster, id, names): a running broker registers again with these features. */
 LUA_JUMPS int spec_declare_features(lua_State *L);
+/* controller.set_shard_times(cluster, start_s, stop_s): from now on, its workers take this long for each shard. */
+LUA_JUMPS int spec_set_shard_times(lua_State *L);
+/* controller.next_shard_s(cluster): the seconds until the next shard has started or stopped, or nil. */
+LUA_JUMPS int spec_next_shard_s(lua_State *L);
 /* controller.new_tally(): see fsm/partitions/tally.h. */
 LUA_JUMPS int spec_new_tally(lua_State *L);
 /* controller.update_tally(cluster, tally, now_s, silent_ids, site_tag). The default tag is the cluster's. */

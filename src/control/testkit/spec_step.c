@@ -26,6 +26,8 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	memcpy(c->view.settings, from->view.settings, sizeof(c->view.settings));
 	c->view.fleet = from->view.fleet;
 	c->is_of_workers = from->is_of_workers;
+	c->shard_start_ms = from->shard_start_ms;
+	c->shard_stop_ms = from->shard_stop_ms;
 	for (size_t i = 0; i < from->view.server_count; i++) {
 		c->servers[i] = from->servers[i];
 		c->servers[i].id = arena_str(&c->arena, from->servers[i].id);

@@ -121,7 +121,19 @@ void spec_register_worker(lua_State *L, struct spec_cluster *c, const struct mem
 
 /* ---- Heartbeats ---- */
 
-/* Adds what the worker's next heartbeat shows, if that is news. A shard starts at once. */
+uint64_t spec_shard_wait_ms(const struct spec_cluster *c, struct str topic, uint32_t partition)
+{
+	const struct fsm_run run = fsm_get_run(c->view.txn, topic, partition);
+	const raft_index move_id = fsm_shard_owner(c->view.txn, topic, partition).move_id;
+	uint64_t end_ms = 0;
+	if (c->shard_stop_ms > 0 && move_id && run.confirmed_move == move_id)
+		end_ms = run.confirmed_ms + c->shard_stop_ms;
+	else if (c->shard_start_ms > 0 && run.state == SHARD_STARTING)
+		end_ms = run.started_ms + c->shard_start_ms;
+	return end_ms > c->view.steady_ms ? end_ms - c->view.steady_ms : 0;
+}
+
+/* Adds what the worker's next heartbeat shows, if that is news. */
 static void add_status(struct spec_cluster *c, struct str id, bool reports_states, bool is_leaving)
 {
 	struct fsm_place_iter it = { 0 };
@@ -133,6 +145,7 @@ static void add_status(struct spec_cluster *c, struct str id, bool reports_state
 		struct fsm_replicas set;
 		if (!(at.roles & FSM_ROLE_OWNER) || states.len == WORKER_STATES_MAX * sizeof(struct shard_status) ||
 		    fsm_get_run(c->view.txn, at.topic, at.partition).state == SHARD_RUNNING ||
+		    spec_shard_wait_ms(c, at.topic, at.partition) > 0 ||
 		    fsm_get_replicas(c->view.txn, at.topic, at.partition, &set) != 0)
 			continue;
 		const struct shard_status state = { .topic = arena_str(&c->step, at.topic),
@@ -198,7 +211,8 @@ void spec_release_shard(lua_State *L, struct spec_cluster *c, struct str topic, 
 	struct spec_partition s;
 	spec_find_partition(L, c, c, topic, partition, &s);
 	const struct shard_release release = { topic, partition, fsm_log_epoch(&s.set), STR_LIT("") };
-	if (fsm_handover_is_confirmed(c->view.txn, topic, partition, s.owner.move_id))
+	const bool has_stopped = c->shard_stop_ms == 0 || spec_shard_wait_ms(c, topic, partition) == 0;
+	if (has_stopped && fsm_handover_is_confirmed(c->view.txn, topic, partition, s.owner.move_id))
 		add_report(L, c, fsm_members_find(c->view.members, s.owner.owner),
 		           (struct cmd_worker_report){ .released = { &release, 1 } });
 }

@@ -22,6 +22,7 @@ static const struct {
 struct fault {
 	enum fault_kind kind;
 	struct str member, reason;
+	uint64_t start_s; /* how long a slow start took */
 };
 
 /* A worker that reports no states only gives the shard up, with an error. */
@@ -31,7 +32,7 @@ static bool find_release_error(const struct incident_change *c, struct str topic
 	if (!fsm_get_shard_fault(c->after.txn, topic, partition, 0, &now) ||
 	    (fsm_get_shard_fault(c->before.txn, topic, partition, 0, &earlier) && earlier.steady_ms == now.steady_ms))
 		return false;
-	*out = (struct fault){ FAULT_FAILURE, now.worker, now.reason };
+	*out = (struct fault){ FAULT_FAILURE, now.worker, now.reason, 0 };
 	return true;
 }
 
@@ -43,7 +44,7 @@ static bool find_leader_fault(const struct incident_state *s, const struct fsm_t
 	if (fsm_member_fault(fsm_members_find_any(s->members, o.owner)).cause)
 		return false;
 	const struct fsm_fault fault = fsm_leader_fault(s->txn, s->members, o.owner, t->name, p);
-	*out = (struct fault){ FAULT_FAILURE, o.owner, fault.reason };
+	*out = (struct fault){ FAULT_FAILURE, o.owner, fault.reason, 0 };
 	return fault.cause != FSM_FAULT_NONE && fault.cause != FSM_FAULT_STARTING;
 }
 
@@ -61,13 +62,13 @@ static bool find_follower_fault(const struct incident_change *c, struct str topi
 		if (r->in_sync || !old || !old->in_sync || fsm_member_fault(m).cause)
 			continue;
 		const struct fsm_fault fault = fsm_replica_fault(c->after.txn, m, topic, p);
-		*out = (struct fault){ fault.cause ? FAULT_FAILURE : FAULT_LAG, r->id, fault.reason };
+		*out = (struct fault){ fault.cause ? FAULT_FAILURE : FAULT_LAG, r->id, fault.reason, 0 };
 		return true;
 	}
 	return false;
 }
 
-/* A replayed shard starts at once, and never loses its lease to a pause. */
+/* A replayed shard starts in its topic's usual time, and never loses its lease to a pause. */
 static bool find_start(const struct incident_change *c, struct str topic, uint32_t p, struct fault *out)
 {
 	const struct str owner = fsm_shard_owner(c->after.txn, topic, p).owner;
@@ -76,7 +77,7 @@ static bool find_start(const struct incident_change *c, struct str topic, uint32
 	if (owner.len == 0 || !str_eq(owner, fsm_shard_owner(c->before.txn, topic, p).owner))
 		return false;
 	if (before.state == SHARD_RUNNING && after.state == SHARD_STARTING) {
-		*out = (struct fault){ FAULT_RESTART, owner, STR_LIT("") };
+		*out = (struct fault){ FAULT_RESTART, owner, STR_LIT(""), 0 };
 		return true;
 	}
 	if (before.state != SHARD_STARTING || after.state != SHARD_RUNNING ||
@@ -84,8 +85,8 @@ static bool find_start(const struct incident_change *c, struct str topic, uint32
 	    c->time_ms - offset_ms <= before.started_ms + SLOW_START_MS)
 		return false;
 	const uint64_t seconds = (c->time_ms - offset_ms - before.started_ms) / 1000;
-	*out =
-	    (struct fault){ FAULT_SLOW_START, owner, str_of(arena_printf(c->arena, "it took %" PRIu64 " s", seconds)) };
+	const char *reason = arena_printf(c->arena, "it took %" PRIu64 " s", seconds);
+	*out = (struct fault){ FAULT_SLOW_START, owner, str_of(reason), seconds };
 	return true;
 }
 
@@ -109,6 +110,10 @@ bool incident_write_partition_fault(struct incident_events *out, const struct in
 	incident_begin_event(out, "other", c->time_ms);
 	json_field_cstr(&out->w, "name", kinds[f.kind].name);
 	json_field_str(&out->w, "member", f.member);
+	if (f.kind == FAULT_SLOW_START) {
+		json_field_str(&out->w, "topic", t->name);
+		json_field_u64(&out->w, "for_s", f.start_s);
+	}
 	json_field_cstr(&out->w, "text",
 	                arena_printf(c->arena, STR_FMT "/%u %s on " STR_FMT "%s" STR_FMT, STR_ARG(t->name), partition,
 	                             kinds[f.kind].words, STR_ARG(f.member), f.reason.len ? ": " : "",

@@ -68,6 +68,7 @@ void incident_free(struct incident *in)
 	buf_fini(&in->events.times);
 	buf_fini(&in->events.silences);
 	tally_fini(&in->outcome.tally);
+	incident_free_shard_times(&in->outcome);
 	arena_fini(&in->arena);
 	mem_free(in);
 }
@@ -191,6 +192,8 @@ static int end_period(struct incident *in, const struct incident_state *state)
 	json_field_u64(&in->w, "copies", o->copies);
 	json_field_u64(&in->w, "leader_changes", o->leader_changes);
 	json_field_u64(&in->w, "shard_moves", o->shard_moves);
+	json_key(&in->w, "shard_times");
+	incident_write_shard_times(o, &in->w);
 	write_tally(in);
 	json_end_object(&in->w);
 	json_end_object(&in->w);

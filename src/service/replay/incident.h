@@ -90,6 +90,7 @@ struct incident_outcome {
 	uint64_t leader_changes, copies, shard_moves;
 	struct tally tally;
 	struct fsm_fleet fleet;
+	struct buf shard_times; /* see shard_times.c */
 };
 void incident_count_decisions(struct incident_outcome *o, const struct incident_change *c);
 /* Adds the time up to the change. Call it after incident_write_events. The period's start has no state before it. */
@@ -98,6 +99,11 @@ MUST_CHECK int incident_count_health(struct incident_outcome *o, struct incident
 /* The log has no entry from the last change until `c`, which has only a time and the state before it. */
 MUST_CHECK int incident_count_outage(struct incident_outcome *o, const struct incident_events *events,
                                      const struct incident_change *c);
+/* shard_times.c */
+/* Call it for each partition whose owner or state the entry may have changed. */
+void incident_time_shard(struct incident_outcome *o, const struct incident_change *c, struct str topic, uint32_t p);
+void incident_write_shard_times(struct incident_outcome *o, struct json_writer *w);
+void incident_free_shard_times(struct incident_outcome *o);
 
 /* Decodes a command into the arena. Returns NULL if that fails. */
 const void *incident_read_command(const struct entry_command *command, struct arena *arena);

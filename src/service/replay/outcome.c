@@ -61,7 +61,19 @@ static void count_command(struct incident_outcome *o, const struct incident_chan
 		const struct cmd_move_target *p = args;
 		count_move(o, c, p->topic, p->target);
 	} else if (type == CMD_PARTITION_PLACE) {
-		count_takeover(o, c, args);
+		const struct cmd_partition_place *p = args;
+		count_takeover(o, c, p);
+		incident_time_shard(o, c, p->topic, (uint32_t)p->partition);
+	} else if (type == CMD_WORKER_STATUS) {
+		const struct cmd_worker_status *p = args;
+		const struct shard_status *states = p->states.items;
+		for (size_t i = 0; i < p->states.count; i++)
+			incident_time_shard(o, c, states[i].topic, states[i].partition);
+	} else if (type == CMD_WORKER_REPORT) {
+		const struct cmd_worker_report *p = args;
+		const struct shard_release *released = p->released.items;
+		for (size_t i = 0; i < p->released.count; i++)
+			incident_time_shard(o, c, released[i].topic, released[i].partition);
 	}
 }
 

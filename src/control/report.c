@@ -229,6 +229,11 @@ static int64_t silence_ms(void *arg, struct str member)
 	return heartbeats_silence_ms(&c->heartbeats, member);
 }
 
+static int64_t since_heartbeat_ms(void *arg, struct str member)
+{
+	return heartbeats_since_arrival_ms(&((struct control *)arg)->heartbeats, member);
+}
+
 static void on_heartbeat(void *arg, struct str member, bool lease_valid)
 {
 	heartbeats_note_arrival(&((struct control *)arg)->heartbeats, member, lease_valid);
@@ -271,6 +276,7 @@ void report_register(struct control *c)
 	    .decision = get_decision,
 	    .last_word = last_word,
 	    .silence_ms = silence_ms,
+	    .since_heartbeat_ms = since_heartbeat_ms,
 	    .heartbeat = on_heartbeat,
 	    .request = on_request,
 	    .leaders_accused = leaders_accused,

@@ -1,27 +1,19 @@
 /* A sync writes at least a page, so an entry for each heartbeat would cost a hundred times the heartbeat's size.
  *
- * A heartbeat therefore waits for others, but only while they keep arriving. A client that sends its next heartbeat
- * after the last response would otherwise pay the whole wait each time. The wait only shortens the broker's lease,
- * which the broker counts from its request and the controller from the applied entry. */
+ * A heartbeat therefore waits until its `share_ms` have passed since the last shared entry. The wait only shortens the
+ * member's lease, which the member counts from its request and the controller from the applied entry. */
 #include "node/heartbeats.h"
 
 #include <assert.h>
 
-/* The wait ends early when no heartbeat has arrived for this part of it, times the number that are waiting. */
-#define QUIET_DIVISOR 25
-#define QUIET_STEPS_MAX 4
-
-void node_shared_add(struct node_shared *s, const struct node_proposal *p, raft_term term, uint64_t now_ms)
+void node_shared_add(struct node_shared *s, const struct node_proposal *p, raft_term term)
 {
 	assert(s->count < NODE_SHARED_MAX);
-	const uint64_t latest_ms = s->flushed_ms + p->share_ms;
+	const uint64_t due_ms = s->flushed_ms + p->share_ms;
 	if (s->count == 0)
 		s->term = term;
-	if (s->count == 0 || latest_ms < s->latest_ms)
-		s->latest_ms = latest_ms;
-	const uint64_t steps = s->count < QUIET_STEPS_MAX ? s->count + 1 : QUIET_STEPS_MAX;
-	const uint64_t quiet_ms = now_ms + p->share_ms * steps / QUIET_DIVISOR;
-	s->due_ms = quiet_ms < s->latest_ms ? quiet_ms : s->latest_ms;
+	if (s->count == 0 || due_ms < s->due_ms)
+		s->due_ms = due_ms;
 	s->replies[s->count++] = p->reply;
 	entry_builder_add_all(&s->builder, p->entry);
 	slab_unref(p->entry);

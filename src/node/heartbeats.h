@@ -14,8 +14,7 @@ struct node_shared {
 	struct node_reply_to replies[NODE_SHARED_MAX];
 	size_t count;
 	raft_term term;      /* in which they were accepted */
-	uint64_t latest_ms;  /* the entry is appended by then */
-	uint64_t due_ms;     /* or by then, unless another proposal arrives */
+	uint64_t due_ms;     /* the entry is appended by then */
 	uint64_t flushed_ms; /* when the last shared entry was appended */
 };
 
@@ -25,7 +24,7 @@ struct node_heartbeat_count {
 };
 
 /* Takes the proposal's entry. The caller flushes at NODE_SHARED_MAX. */
-void node_shared_add(struct node_shared *s, const struct node_proposal *p, raft_term term, uint64_t now_ms);
+void node_shared_add(struct node_shared *s, const struct node_proposal *p, raft_term term);
 /* Returns the entry of all waiting proposals. The caller responds to them and resets `count`. */
 struct slab *node_shared_finish(struct node_shared *s, const char *origin, uint64_t now_ms);
 

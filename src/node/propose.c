@@ -225,7 +225,7 @@ uint64_t node_propose_drain(struct node *n)
 			if (n->shared.count == NODE_SHARED_MAX ||
 			    (n->shared.count > 0 && n->shared.term != n->view.term))
 				append_shared(n, now_ns);
-			node_shared_add(&n->shared, &p, n->view.term, n->now);
+			node_shared_add(&n->shared, &p, n->view.term);
 			continue;
 		}
 		if (b.count == BATCH_ENTRIES || b.bytes + p.entry->len > BATCH_BYTES)

@@ -15,6 +15,11 @@ int64_t svc_control_silence_ms(struct str member)
 	return control.silence_ms ? control.silence_ms(control.arg, member) : -1;
 }
 
+int64_t svc_control_since_heartbeat_ms(struct str member)
+{
+	return control.since_heartbeat_ms ? control.since_heartbeat_ms(control.arg, member) : -1;
+}
+
 int svc_control_put_past_view(const struct svc_past_view *past, struct json_writer *w)
 {
 	return control.put_past_view ? control.put_past_view(control.arg, past, w) : ERR_CLOSED;

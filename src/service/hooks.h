@@ -271,6 +271,7 @@ struct svc_control_hooks {
 	void (*placed)(void *arg, uint64_t decision, enum svc_intent_outcome outcome, size_t count, const char *code,
 	               raft_index index);
 	int64_t (*silence_ms)(void *arg, struct str member);
+	int64_t (*since_heartbeat_ms)(void *arg, struct str member);
 	void (*heartbeat)(void *arg, struct str member, bool lease_valid);
 	void (*request)(void *arg, struct str member, enum svc_request_event event);
 	uint32_t (*leaders_accused)(void *arg);
@@ -284,6 +285,8 @@ void svc_set_control(const struct svc_control_hooks *hooks); /* copied; NULL: th
 /* Without a control plane: nothing. */
 /* How long veena has not heard the member's broker, to within a second. -1: unknown. */
 int64_t svc_control_silence_ms(struct str member);
+/* The real time since the member's last heartbeat arrived at this server. -1: none has. */
+int64_t svc_control_since_heartbeat_ms(struct str member);
 /* Writes the fields `view` and `worker_groups`. ERR_FULL: they are too large. Work pool. */
 MUST_CHECK int svc_control_put_past_view(const struct svc_past_view *past, struct json_writer *w);
 /* Writes the policy that is pushed in `txn`, or else today's file, as the field `key`. Writes nothing for the built-in

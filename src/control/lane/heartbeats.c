@@ -44,6 +44,16 @@ int64_t heartbeats_silence_ms(struct heartbeats *all, struct str id)
 	return age_ms;
 }
 
+int64_t heartbeats_since_arrival_ms(struct heartbeats *all, struct str id)
+{
+	const uint64_t now_ms = clock_mono_ms();
+	pthread_mutex_lock(&all->lock);
+	const struct heard *h = heartbeats_find(all, id);
+	const int64_t age_ms = h && h->last_arrival_ms ? (int64_t)elapsed_ms(h->last_arrival_ms, now_ms) : -1;
+	pthread_mutex_unlock(&all->lock);
+	return age_ms;
+}
+
 struct heard *heartbeats_edit(struct heartbeats *all, struct str id)
 {
 	const struct heard *h = heartbeats_find(all, id);
@@ -63,6 +73,7 @@ void heartbeats_note_arrival(struct heartbeats *all, struct str id, bool lease_v
 			h->lease = (struct heard_lease){ true, since_ms, elapsed_ms(since_ms, now_ms) };
 		h->arrived = true;
 		h->arrived_ms = now_ms;
+		h->last_arrival_ms = now_ms;
 	}
 	pthread_mutex_unlock(&all->lock);
 }
@@ -127,31 +138,38 @@ void heartbeats_publish(struct heartbeats *all, struct lane_view *lv, bool of_br
 	pthread_mutex_unlock(&all->lock);
 }
 
-static bool read_member(struct lane_view *lv, struct str id, struct heard *out)
+static bool read_record(struct lane_view *lv, struct str id, struct heard *out)
 {
 	struct str record;
 	struct member m;
-	if (id.len > RAFT_NAME_MAX || fsm_get_member_record(lv->view.txn, id, &record) != 0 ||
-	    record_read_json(&member_type, record, &lv->arena, &m, NULL, NULL) != 0 ||
-	    fsm_get_broker(lv->view.txn, id, &out->broker) != 0)
+	if (fsm_get_member_record(lv->view.txn, id, &record) != 0 ||
+	    record_read_json(&member_type, record, &lv->arena, &m, NULL, NULL) != 0)
 		return false;
-	memcpy(out->id, id.p, id.len);
 	out->heartbeat = m.last_heartbeat;
 	out->alive = !str_is(m.status, "dead");
 	return true;
+}
+
+/* Each heartbeat of a worker renews its lease, so its record would show nothing more. */
+static bool read_member(struct lane_view *lv, const struct fsm_member *m, struct heard *out)
+{
+	*out = (struct heard){ .alive = m->alive, .is_worker = m->kind == FSM_KIND_WORKER };
+	if (m->id.len > RAFT_NAME_MAX || fsm_get_broker(lv->view.txn, m->id, &out->broker) != 0)
+		return false;
+	memcpy(out->id, m->id.p, m->id.len);
+	return out->is_worker || read_record(lv, m->id, out);
 }
 
 /* Merges the tables of brokers and workers. */
 static struct heard *read_members(struct lane_view *lv, size_t *count)
 {
 	const struct fsm_members *brokers = lv->view.members, *workers = brokers->workers;
-	struct heard *items = mem_zalloc((brokers->count + workers->count + 1) * sizeof(*items));
+	struct heard *items = mem_alloc((brokers->count + workers->count + 1) * sizeof(*items));
 	*count = 0;
 	for (size_t b = 0, w = 0; b < brokers->count || w < workers->count;) {
 		const bool is_worker = b == brokers->count ||
 		                       (w < workers->count && str_cmp(workers->rows[w].id, brokers->rows[b].id) < 0);
-		items[*count].is_worker = is_worker;
-		*count += read_member(lv, is_worker ? workers->rows[w++].id : brokers->rows[b++].id, &items[*count]);
+		*count += read_member(lv, is_worker ? &workers->rows[w++] : &brokers->rows[b++], &items[*count]);
 	}
 	return items;
 }
@@ -187,6 +205,7 @@ static void carry_over(struct heard *h, const struct heard *before, uint64_t pau
 		h->lease.invalid_since_ms += excused_ms;
 	for (size_t i = 0; i < TIMER_COUNT; i++)
 		h->timers[i] = (struct heard_timer){ before->timers[i].key, before->timers[i].since_ms + excused_ms };
+	h->last_arrival_ms = before->last_arrival_ms;
 	h->logged_failure = before->logged_failure;
 	h->unconfirmed = before->unconfirmed;
 	h->unconfirmed_newer = before->unconfirmed_newer;

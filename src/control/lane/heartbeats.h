@@ -40,7 +40,7 @@ struct heard_requests {
 
 struct heard {
 	char id[RAFT_NAME_MAX + 1];
-	int64_t heartbeat; /* The timestamp in its record; only compared for equality. */
+	int64_t heartbeat; /* The timestamp in its record, but 0 for a worker; only compared for equality. */
 	bool alive, is_worker;
 	struct fsm_broker broker;
 	uint64_t since_ms;        /* The member's last heartbeat. A grace period can put it in the future. */
@@ -48,6 +48,7 @@ struct heard {
 	uint64_t lease_since_ms, longer_since_ms;
 	bool arrived;                   /* A heartbeat arrived since the last update. Guarded by the lock. */
 	uint64_t arrived_ms;            /* The latest one, until a renewal is seen; or 0. Guarded by the lock. */
+	uint64_t last_arrival_ms;       /* The latest one, or 0. Guarded by the lock. */
 	raft_index awaited;             /* Its heartbeat is queued in the log, at or before this index. */
 	struct heard_lease lease;       /* Guarded by the lock. */
 	struct heard_requests requests; /* Guarded by the lock. */
@@ -104,5 +105,7 @@ struct heard_lease heartbeats_lease(struct heartbeats *all, const struct heard *
 void heartbeats_publish(struct heartbeats *all, struct lane_view *lv, bool of_brokers);
 /* The age at the last update, or -1 if the member is unknown. */
 int64_t heartbeats_silence_ms(struct heartbeats *all, struct str id);
+/* The time since a heartbeat of the member last arrived here, or -1 if none has. */
+int64_t heartbeats_since_arrival_ms(struct heartbeats *all, struct str id);
 
 #endif /* CONTROL_LANE_HEARTBEATS_H */

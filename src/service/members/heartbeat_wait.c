@@ -29,13 +29,20 @@ static bool is_prompted(struct store_txn *txn, struct str id)
 	return fsm_get_observed(txn, id, &observed) != 0 || observed.prompt != 0;
 }
 
+/* A client that sends its next heartbeat right after the last response would pay the whole wait each time. */
+static bool is_early(struct str id, const struct member_timing *timing)
+{
+	return svc_control_since_heartbeat_ms(id) < (int64_t)timing->heartbeat_ms / 2;
+}
+
 uint32_t svc_heartbeat_wait_ms(struct svc_task *t, struct store_txn *txn, const struct fsm_broker *broker,
                                const struct member_timing *timing)
 {
 	/* Round up. A server's own heartbeat ends the wait once per interval, so a remainder would get an entry too. */
 	const uint64_t wait_ms = (timing->heartbeat_ms + INTERVAL_DIVISOR - 1) / INTERVAL_DIVISOR;
 
-	if (may_be_near_end_of_lease(t, broker, timing) || is_prompted(txn, t->rq.member_id))
+	if (may_be_near_end_of_lease(t, broker, timing) || is_prompted(txn, t->rq.member_id) ||
+	    is_early(t->rq.member_id, timing))
 		return SVC_HEARTBEAT_NO_WAIT;
 	return wait_ms < WAIT_MAX_MS ? (uint32_t)wait_ms : WAIT_MAX_MS;
 }

@@ -32,7 +32,19 @@ static void test_routine_heartbeat_waits_for_a_part_of_its_interval(void **state
 {
 	(void)state;
 	start(NEW, NULL);
-	hear("23", 3);
+	hear("123", 1);
+	hear("23", 2);
+	assert_int_equal(wait_of_heartbeat(1, "{}"), DEFAULT_WAIT_MS);
+}
+
+static void test_early_heartbeat_does_not_wait(void **state)
+{
+	(void)state;
+	start(NEW, NULL);
+	hear("123", 3);
+	assert_int_equal(wait_of_heartbeat(1, "{}"), SVC_HEARTBEAT_NO_WAIT);
+	assert_int_equal(wait_of_heartbeat(1, "{}"), SVC_HEARTBEAT_NO_WAIT);
+	hear("23", 2);
 	assert_int_equal(wait_of_heartbeat(1, "{}"), DEFAULT_WAIT_MS);
 }
 
@@ -49,11 +61,13 @@ static void test_heartbeat_near_the_end_of_its_lease_does_not_wait(void **state)
 	/* Only a broker that registered before the election can have been without a leader. */
 	world.status.leader_since_ms = now;
 	world.version++;
+	hear("", 1);
 	assert_int_equal(wait_of_heartbeat(2, "{}"), DEFAULT_WAIT_MS);
 	world.status.term_start = world.index;
 	world.version++;
-	assert_int_equal(wait_of_heartbeat(2, "{}"), SVC_HEARTBEAT_NO_WAIT);
-	hear("123", 3);
+	assert_int_equal(wait_of_heartbeat(1, "{}"), SVC_HEARTBEAT_NO_WAIT);
+	hear("123", 2);
+	hear("", 1);
 	assert_int_equal(wait_of_heartbeat(2, "{}"), DEFAULT_WAIT_MS);
 }
 
@@ -80,6 +94,9 @@ static void test_repeated_heartbeat_of_a_worker_waits_briefly(void **state)
 
 	hear("123", 3);
 	snprintf(body, sizeof(body), "{\"version\":%s,\"shards_digest\":\"%s\"}", version, digest);
+	/* The controller did not know the worker yet when its first heartbeat arrived. */
+	assert_int_equal(wait_of_request(SVC_WORKER_HEARTBEAT, id, session, body), SVC_HEARTBEAT_NO_WAIT);
+	hear("123", 3);
 	assert_int_equal(wait_of_request(SVC_WORKER_HEARTBEAT, id, session, body), WORKER_WAIT_MS);
 	hear("123", 3); /* That response is lost, and the worker times out. */
 	snprintf(body, sizeof(body), "{\"version\":%s}", version);
@@ -90,13 +107,16 @@ static void test_prompted_heartbeat_does_not_wait(void **state)
 {
 	(void)state;
 	start(EARLY, NULL);
+	hear("123", 1);
+	hear("23", 1);
 	assert_int_equal(apply_command(CMD_BROKER_PROMPT, &(struct cmd_name){ S("b1") }), 0);
 	assert_int_equal(wait_of_heartbeat(1, "{}"), SVC_HEARTBEAT_NO_WAIT);
+	hear("23", 2);
 	assert_int_equal(wait_of_heartbeat(1, "{}"), DEFAULT_WAIT_MS);
 }
 
 /* Returns when the shared entry is due. */
-static uint64_t add(struct node_shared *shared, uint32_t wait_ms, uint64_t at_ms)
+static uint64_t add(struct node_shared *shared, uint32_t wait_ms)
 {
 	struct node_proposal p = { .share_ms = wait_ms };
 	struct entry_builder b;
@@ -105,22 +125,20 @@ static uint64_t add(struct node_shared *shared, uint32_t wait_ms, uint64_t at_ms
 	entry_builder_add(&b, CMD_BROKER_RENEW, &(struct cmd_broker_renew){ S("b1"), S("0123456789abcdef"), 1, 9000 });
 	assert_int_equal(entry_builder_finish(&b, &(struct entry_header){ .origin = S("n1") }, &p.entry, NULL), 0);
 	entry_builder_fini(&b);
-	node_shared_add(shared, &p, 1, at_ms);
+	node_shared_add(shared, &p, 1);
 	return shared->due_ms;
 }
 
-static void test_wait_lasts_only_while_heartbeats_keep_arriving(void **state)
+static void test_shortest_wait_counts_from_the_last_shared_entry(void **state)
 {
 	static struct node_shared shared = { .flushed_ms = 1000 };
 
 	(void)state;
 	entry_builder_init(&shared.builder);
-	assert_int_equal(add(&shared, 500, 1001), 1021); /* A client that sends one at a time loses little. */
-	for (uint64_t at_ms = 1010; at_ms < 1490; at_ms += 10)
-		assert_in_range(add(&shared, 500, at_ms), at_ms + 10, 1500);
-	assert_int_equal(shared.due_ms, 1500);
-	assert_true(add(&shared, SVC_HEARTBEAT_NO_WAIT, 1490) <= 1490);
-	assert_true(add(&shared, 500, 1490) <= 1490);
+	assert_int_equal(add(&shared, 500), 1500);
+	assert_int_equal(add(&shared, 500), 1500);
+	assert_int_equal(add(&shared, SVC_HEARTBEAT_NO_WAIT), 1001);
+	assert_int_equal(add(&shared, 500), 1001);
 	entry_builder_fini(&shared.builder);
 }
 
@@ -128,10 +146,11 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		TEST(test_routine_heartbeat_waits_for_a_part_of_its_interval),
+		TEST(test_early_heartbeat_does_not_wait),
 		TEST(test_heartbeat_near_the_end_of_its_lease_does_not_wait),
 		TEST(test_repeated_heartbeat_of_a_worker_waits_briefly),
 		TEST(test_prompted_heartbeat_does_not_wait),
-		cmocka_unit_test(test_wait_lasts_only_while_heartbeats_keep_arriving),
+		cmocka_unit_test(test_shortest_wait_counts_from_the_last_shared_entry),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

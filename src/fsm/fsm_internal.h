@@ -88,6 +88,7 @@ struct fsm_work {
 	struct arena decoded;               /* its slots, until the next topic is decoded */
 	uint64_t time_ms;                   /* of the last entry that has one */
 	uint64_t writes;                    /* puts and deletes so far */
+	uint64_t non_worker_changes;        /* see fsm_non_worker_version; a batch that is rolled back counts too */
 	bool nested;                        /* each entry in a child transaction */
 	bool quiet;                         /* nobody will ask what this batch changed: see fsm_expect */
 	struct members_seen seen;
@@ -187,6 +188,8 @@ MUST_CHECK int fsm_del(struct apply *a, enum store_db db, struct str key); /* no
 void fsm_note(struct apply *a, enum fsm_domain domain, struct str key, enum fsm_op op);
 /* Moves a domain's version without a note. */
 void fsm_touch(struct apply *a, enum fsm_domain domain);
+/* The same for a change of one key. That of a worker leaves fsm_non_worker_version as it is. */
+void fsm_touch_key(struct apply *a, enum fsm_domain domain, struct str key);
 
 /* Reads into the arena. ERR_NOTFOUND. */
 MUST_CHECK int fsm_get_copy(struct apply *a, enum store_db db, struct str key, struct str *value);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fsm/changes/changes_internal.h"
+#include "fsm/members/members_internal.h"
 
 static const uint8_t domain_of[STORE_DB_COUNT] = {
 	[STORE_TOPICS] = FSM_DOMAIN_TOPICS,
@@ -34,13 +35,31 @@ void fsm_apply_fini(struct apply *a)
 void fsm_touch(struct apply *a, enum fsm_domain domain)
 {
 	a->work->state.domain[domain] = a->index;
+	if (domain == FSM_DOMAIN_MEMBERS)
+		a->work->non_worker_changes++;
+}
+
+static bool has_worker_row(struct apply *a, struct str id)
+{
+	struct member_row row;
+	struct str value;
+	return store_get(a->txn, STORE_X_MEMBER, id, &value) == 0 && member_row_decode(value, &row) &&
+	       row.kind == FSM_KIND_WORKER;
+}
+
+void fsm_touch_key(struct apply *a, enum fsm_domain domain, struct str key)
+{
+	if (domain == FSM_DOMAIN_MEMBERS && has_worker_row(a, key))
+		a->work->state.domain[domain] = a->index;
+	else
+		fsm_touch(a, domain);
 }
 
 void fsm_note(struct apply *a, enum fsm_domain domain, struct str key, enum fsm_op op)
 {
 	const struct str nothing = { "", 0 };
 	notes_add(a, domain, op, key, nothing, nothing);
-	fsm_touch(a, domain);
+	fsm_touch_key(a, domain, key);
 }
 
 static bool is_told(enum store_db db, struct str key)
@@ -84,7 +103,7 @@ static int note_delete(struct apply *a, enum store_db db, struct str key)
 	if (rc == 0 || rc == ERR_NOTFOUND) {
 		notes_gone(a, domain, name, (struct str){ (const char *)record.data, record.len },
 		           (struct str){ "", 0 });
-		fsm_touch(a, domain);
+		fsm_touch_key(a, domain, name);
 		rc = 0;
 	}
 	buf_fini(&record);

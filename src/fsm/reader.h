@@ -59,6 +59,10 @@ static inline raft_index fsm_reader_index(const struct fsm_reader *r)
 
 /* The members as the transaction sees them; made once per change of a member, shared by all readers. After fsm_read. */
 MUST_CHECK int fsm_reader_members(struct fsm_reader *r, const struct fsm_members **out, struct err *e);
+/* The same, but `workers` may be left empty. The caller releases the table with fsm_members_unref. */
+MUST_CHECK int fsm_reader_non_workers(struct fsm_reader *r, const struct fsm_members **out, struct err *e);
+/* Moves whenever a server or a broker may have changed, but not when a worker has. Apply thread only. */
+uint64_t fsm_non_worker_version(const struct fsm *f);
 
 /* Moves whenever another file was put in place (a snapshot from the leader): what was kept from before is void. Any
  * thread. */

@@ -195,17 +195,18 @@ static struct node_reports *make_reports(const struct node *n, struct store_txn 
 static int send_reports(struct node *n, struct err *e)
 {
 	struct node_apply_side *a = &n->apply;
-	const raft_index version = fsm_domain_version(n->fsm, FSM_DOMAIN_MEMBERS);
+	const uint64_t version = fsm_non_worker_version(n->fsm);
 	if (version == a->members_seen)
 		return 0;
 	struct store_txn *txn;
 	const struct fsm_members *members;
 	int rc = fsm_read(&a->reader, &txn, e);
 	if (rc == 0)
-		rc = fsm_reader_members(&a->reader, &members, e);
+		rc = fsm_reader_non_workers(&a->reader, &members, e);
 	if (rc == 0) {
 		mem_free(
 		    atomic_exchange_explicit(&n->new_reports, make_reports(n, txn, members), memory_order_acq_rel));
+		fsm_members_unref(members);
 		a->members_seen = version;
 		wake_signal(&n->wake);
 	}

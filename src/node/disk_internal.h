@@ -170,7 +170,7 @@ struct node_apply_side {
 	uint64_t retry_delay_ms; /* 0 = nothing fails */
 	uint64_t last_commit_ms;
 	struct fsm_reader reader;
-	raft_index members_seen; /* version of the reports sent last */
+	uint64_t members_seen; /* version of the reports sent last */
 	bool stopped;
 	struct entry entries[FSM_BATCH_ENTRIES_MAX]; /* the batch being applied; no counts of its own */
 	struct fsm_result results[FSM_BATCH_ENTRIES_MAX];

@@ -1,6 +1,7 @@
 /* What the view says of members and servers. */
 #include <lauxlib.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "codec/utf8.h"
@@ -43,18 +44,23 @@ double view_heartbeat_age(const struct cluster_view *v, struct str id)
 	return record_age(v, m.last_heartbeat);
 }
 
+static int compare_silence(const void *id, const void *item)
+{
+	return str_cmp(*(const struct str *)id, ((const struct view_silence *)item)->member);
+}
+
 double cluster_view_watched_silence(const struct cluster_view *v, struct str id)
 {
-	/* A lane lists the ages in the order of the members. */
-	const struct fsm_member *m = fsm_members_find(v->members, id);
-	const size_t at = m ? (size_t)(m - v->members->rows) : SIZE_MAX;
-	if (at < v->silence_count && str_eq(v->silences[at].member, id))
-		return v->silences[at].silent_s;
+	/* A lane lists the ages in the order of the ids. A test cluster does not. */
+	const struct view_silence *found =
+	    v->silence_count ? bsearch(&id, v->silences, v->silence_count, sizeof(*found), compare_silence) : NULL;
+	if (found)
+		return found->silent_s;
 	for (size_t i = 0; i < v->silence_count; i++) {
 		if (str_eq(v->silences[i].member, id))
 			return v->silences[i].silent_s;
 	}
-	if (v->ages_from_records && (m || fsm_members_find_any(v->members, id)))
+	if (v->ages_from_records && fsm_members_find_any(v->members, id))
 		return view_heartbeat_age(v, id);
 	const int64_t ms = v->silence_ms && !v->silences ? v->silence_ms(id) : -1;
 	return ms < 0 ? -1 : (double)ms / 1000;

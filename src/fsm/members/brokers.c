@@ -107,15 +107,19 @@ int fsm_member_session(struct apply *a, const void *command)
 {
 	const struct cmd_member_session *c = command;
 	struct member_row row;
-	struct member m;
 	struct fsm_broker broker;
-	int rc = member_load_whole(a, c->id, &m, &row);
-	if (rc == 0)
-		rc = fsm_get_broker(a->txn, c->id, &broker);
+	struct str record;
+	int rc = fsm_get_member_record(a->txn, c->id, &record);
+	if (rc)
+		return rc == ERR_NOTFOUND ? FSM_MEMBER_NOT_FOUND : rc;
+	rc = member_row_load(a, c->id, &row);
 	if (rc)
 		return rc;
 	if (row.kind == FSM_KIND_WORKER)
 		return worker_refuse(a, c->id);
+	rc = fsm_get_broker(a->txn, c->id, &broker);
+	if (rc)
+		return rc;
 	if (row.kind == FSM_KIND_SERVER && !broker.beside)
 		return FSM_MEMBER_IS_SERVER;
 	if (row.session.len == 0 && format_of(a) >= FSM_FORMAT_2)

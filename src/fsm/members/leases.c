@@ -73,7 +73,7 @@ static int store_broker(struct apply *a, struct str id, const struct fsm_broker 
 		fsm_note(a, FSM_DOMAIN_MEMBERS, id, FSM_OP_PUT);
 	else if (old->registration != now->registration || !fsm_broker_is_known(old) ||
 	         fsm_broker_is_leased(old, true) != fsm_broker_is_leased(now, true))
-		fsm_touch(a, FSM_DOMAIN_MEMBERS);
+		fsm_touch_key(a, FSM_DOMAIN_MEMBERS, id);
 	const int rc = fsm_put(a, STORE_X_BROKER, id, (struct str){ (const char *)b, sizeof(b) }, 0);
 	return rc ? rc : observed_update_broker(a, id, old, now);
 }

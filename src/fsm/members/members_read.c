@@ -187,6 +187,7 @@ void fsm_member_iter_close(struct fsm_member_iter *it)
 
 struct members_table {
 	struct fsm_members shown, workers;
+	bool lacks_workers;
 	_Atomic uint32_t refs;
 	struct arena arena; /* rows and their strings */
 };
@@ -335,7 +336,7 @@ static int read_row(struct store_txn *txn, struct str id, struct str record, str
 	return 0;
 }
 
-static int read_rows(struct store_txn *txn, struct members_table *t)
+static int read_rows(struct store_txn *txn, bool with_workers, struct members_table *t)
 {
 	struct fsm_member_iter it;
 	struct str id, record;
@@ -349,6 +350,10 @@ static int read_rows(struct store_txn *txn, struct members_table *t)
 	while (rc == 0 && (rc = fsm_member_iter_next(&it, &id, &record)) == 0) {
 		struct fsm_member m;
 		assert(t->shown.count + t->workers.count < count);
+		if (!with_workers && fsm_is_worker(txn, id)) {
+			t->lacks_workers = true;
+			continue;
+		}
 		rc = read_row(txn, id, record, &t->arena, &m);
 		if (rc == 0)
 			*(m.kind == FSM_KIND_WORKER ? &workers[t->workers.count++] : &rows[t->shown.count++]) = m;
@@ -370,13 +375,13 @@ void fsm_members_index(struct fsm_members *m, struct arena *arena)
 		*find_slot(m, m->rows[i].id) = &m->rows[i];
 }
 
-int fsm_members_load(struct store_txn *txn, const struct fsm_members **out)
+static int load_table(struct store_txn *txn, bool with_workers, const struct fsm_members **out)
 {
 	struct members_table *t = mem_zalloc(sizeof(*t));
 	atomic_init(&t->refs, 1);
 	int rc = fsm_get_domain_version(txn, FSM_DOMAIN_MEMBERS, &t->shown.version);
 	if (rc == 0)
-		rc = read_rows(txn, t);
+		rc = read_rows(txn, with_workers, t);
 	if (rc) {
 		fsm_members_unref(&t->shown);
 		return rc;
@@ -385,6 +390,11 @@ int fsm_members_load(struct store_txn *txn, const struct fsm_members **out)
 	fsm_members_index(&t->workers, &t->arena);
 	*out = &t->shown;
 	return 0;
+}
+
+int fsm_members_load(struct store_txn *txn, const struct fsm_members **out)
+{
+	return load_table(txn, true, out);
 }
 
 /* ---- one table for all readers ----
@@ -427,6 +437,23 @@ void members_cache_clear(struct fsm *f)
 	pthread_mutex_unlock(&f->members_lock);
 }
 
+/* One count of the table is the caller's. */
+static int find_or_load(struct fsm_reader *r, raft_index version, bool with_workers, const struct fsm_members **out,
+                        struct err *e)
+{
+	*out = cached(r->fsm, r->generation, version);
+	if (*out)
+		return 0;
+	const bool verified = fsm_reader_verify(r, true); /* all readers share the result */
+	const int rc = load_table(r->txn, with_workers, out);
+	fsm_reader_verify(r, verified);
+	if (rc)
+		return err_set(e, rc, "cannot read the members: %s", err_text(rc));
+	if (!table_of(*out)->lacks_workers)
+		keep(r->fsm, r->generation, *out);
+	return 0;
+}
+
 int fsm_reader_members(struct fsm_reader *r, const struct fsm_members **out, struct err *e)
 {
 	raft_index version;
@@ -438,19 +465,26 @@ int fsm_reader_members(struct fsm_reader *r, const struct fsm_members **out, str
 	if (rc)
 		return fsm_txn_err(r->txn, rc, e);
 	if (!r->members || r->members->version != version) {
-		const struct fsm_members *m = cached(r->fsm, r->generation, version);
-		if (!m) {
-			const bool verified = fsm_reader_verify(r, true); /* all readers share the result */
-			rc = fsm_members_load(r->txn, &m);
-			fsm_reader_verify(r, verified);
-			if (rc)
-				return err_set(e, rc, "cannot read the members: %s", err_text(rc));
-			keep(r->fsm, r->generation, m);
-		}
+		const struct fsm_members *m;
+		rc = find_or_load(r, version, true, &m, e);
+		if (rc)
+			return rc;
 		fsm_members_unref(r->members);
 		r->members = m;
 	}
 	r->members_index = r->index;
 	*out = r->members;
 	return 0;
+}
+
+int fsm_reader_non_workers(struct fsm_reader *r, const struct fsm_members **out, struct err *e)
+{
+	raft_index version;
+	const int rc = fsm_get_domain_version(r->txn, FSM_DOMAIN_MEMBERS, &version);
+	return rc ? fsm_txn_err(r->txn, rc, e) : find_or_load(r, version, false, out, e);
+}
+
+uint64_t fsm_non_worker_version(const struct fsm *f)
+{
+	return f->work.non_worker_changes + fsm_generation(f);
 }

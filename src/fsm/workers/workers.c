@@ -145,9 +145,9 @@ int fsm_worker_register(struct apply *a, const void *command)
 	row.offers = false;
 	row.session = c->session;
 	row.tags = tags_json(a, &c->tags);
-	rc = member_store(a, NULL, &m);
+	rc = member_row_store(a, c->id, &row); /* first, so that the record's change counts as that of a worker */
 	if (rc == 0)
-		rc = member_row_store(a, c->id, &row);
+		rc = member_store(a, NULL, &m);
 	if (rc == 0)
 		rc = worker_store_topics(a, c);
 	return rc ? rc : broker_start_lease(a, c->id, c->lease_ms);

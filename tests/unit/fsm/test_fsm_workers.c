@@ -288,6 +288,32 @@ static void test_an_expiry_delays_the_new_registrations_of_its_name_and_user(voi
 	assert_false(worker_extra(r, HOST(7)).last_resort);
 }
 
+static void test_workers_stay_out_of_what_the_apply_thread_reloads(void **state)
+{
+	struct rig *r = *state;
+	const struct fsm_members *members;
+	struct err e;
+	begin(r);
+	const uint64_t version = fsm_non_worker_version(r->f);
+	add_worker(r, "w7", "jobs");
+	add_worker(r, "w8", "jobs");
+	add_worker(r, "w9", "jobs");
+	send_report(r, "w7", (struct cmd_worker_report){ .leaving = true });
+	send_report(r, "w7", (struct cmd_worker_report){ .gone = true });
+	expire_worker(r, "w8");
+	assert_int_equal(fsm_non_worker_version(r->f), version);
+
+	assert_int_equal(do_join(r, "n9", 1), 0);
+	assert_int_not_equal(fsm_non_worker_version(r->f), version);
+	rig_read(r);
+	assert_int_equal(fsm_reader_non_workers(&r->reader, &members, &e), 0);
+	assert_non_null(fsm_members_find(members, S("n9")));
+	assert_int_equal(members->workers->count, 0);
+	fsm_members_unref(members);
+	assert_int_equal(fsm_reader_members(&r->reader, &members, &e), 0);
+	assert_non_null(fsm_members_find_any(members, S("w9")));
+}
+
 static void test_each_crash_counts_although_the_restart_precedes_the_expiry(void **state)
 {
 	struct rig *r = *state;
@@ -341,6 +367,7 @@ int main(void)
 		CASE(test_only_a_later_heartbeat_of_the_target_confirms_a_move),
 		CASE(test_a_heartbeat_that_comes_too_early_wakes_the_target_again),
 		CASE(test_an_expiry_delays_the_new_registrations_of_its_name_and_user),
+		CASE(test_workers_stay_out_of_what_the_apply_thread_reloads),
 		CASE(test_each_crash_counts_although_the_restart_precedes_the_expiry),
 		CASE(test_a_cordon_labels_and_maintenance_survive_a_crash),
 	};

@@ -455,25 +455,36 @@ function client:refuse(answer, goes_on)
   end
 end
 
--- The decoded body of a 2xx answer (nil for none), and the answer. A text is a body already.
-function client:call(method, path, value)
-  local answer = self:send(method, path, type(value) == "table" and json.encode(value) or value)
+---Returns the response if it is a 2xx from a node, and fails otherwise.
+---@type fun(self: table, method: string, path: string, body: string?): table
+local function send_or_fail(self, method, path, body)
+  local answer = self:send(method, path, body)
   -- Whatever else listens there may answer too; what it says is not read as if a node had said it.
   if not answer.headers["x-veena-node"] then
     fail(EXIT.FAILED, ("%s is not a veena node; check --url or VEENA_URL"):format(answer.url))
   end
-  if answer.status >= 200 and answer.status < 300 then
-    if answer.body == "" then
-      return nil, answer
-    end
-    local body, problem = json.decode(answer.body)
-    if type(body) ~= "table" then
-      fail(EXIT.FAILED, ("%s: cannot decode the response: %s")
-        :format(answer.url, problem or "not a JSON object"), answer)
-    end
-    return body, answer
+  if answer.status < 200 or answer.status >= 300 then
+    fail_refused(self, answer)
   end
-  fail_refused(self, answer)
+  return answer
+end
+
+---@type fun(answer: table): table?
+local function decode_body(answer)
+  if answer.body == "" then
+    return nil
+  end
+  local body, problem = json.decode(answer.body)
+  if type(body) ~= "table" then
+    fail(EXIT.FAILED, ("%s: cannot decode the response: %s"):format(answer.url, problem or "not a JSON object"), answer)
+  end
+  return body
+end
+
+-- The decoded body of a 2xx answer (nil for none), and the answer. A text is a body already.
+function client:call(method, path, value)
+  local answer = send_or_fail(self, method, path, type(value) == "table" and json.encode(value) or value)
+  return decode_body(answer), answer
 end
 
 -- What only a leader knows: how far others are, how moves and policies go. Without one, what this node knows is better
@@ -498,12 +509,20 @@ function client:pages(path, query, plural)
   return records, raw
 end
 
--- Calls take(page, body) for each page of a list as it arrives.
-function client:each_page(path, query, take)
+-- Calls take(page, body) for each page of a list as it arrives. With `is_undecoded`, a page before the last has only
+-- its `next_page_token`, which saves a caller that prints the bodies most of its time.
+function client:each_page(path, query, take, is_undecoded)
   query = query or {}
   query.limit = query.limit or 1000
   repeat
-    local page, answer = self:call("GET", client.path(path, query))
+    local answer = send_or_fail(self, "GET", client.path(path, query))
+    local token = is_undecoded and json.field_text(answer.body, "next_page_token")
+    local page
+    if token and token ~= '""' then
+      page = { next_page_token = json.decode(token) }
+    else
+      page = assert(decode_body(answer), "the response has no body")
+    end
     take(page, answer.body)
     query.page_token = page.next_page_token ~= "" and page.next_page_token or nil
   until not query.page_token

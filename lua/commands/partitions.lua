@@ -174,7 +174,7 @@ local function keep_condition(state, take)
 end
 
 -- The API shows a replicated partition as placed while it moves, because brokers stop writing to a moving one.
-local function each_assignment_page(c, query, take)
+local function each_assignment_page(c, query, take, is_undecoded)
   if query.leader and query.owner and query.leader ~= query.owner then
     client.fail(EXIT.USAGE, "assignments: --leader and --owner are the same filter; use one of them")
   end
@@ -182,9 +182,10 @@ local function each_assignment_page(c, query, take)
   if IS_CONDITION[query.state] then
     take = keep_condition(query.state, take)
     query.state = nil
+    is_undecoded = false
   end
   local moving, target = query.state == "moving", query.target
-  c:each_page("/v1/assignments", query, take)
+  c:each_page("/v1/assignments", query, take, is_undecoded)
   if (moving or target and not query.state) and not query.replica then
     query.state, query.target, query.replica, query.copying = nil, nil, target, "true"
     c:each_page("/v1/assignments", query, function(page, body)
@@ -234,7 +235,7 @@ local function print_assignment_pages(c, call)
   local widths, is_open = nil, false
   each_assignment_page(c, client.fields(call.options, ASSIGNMENT_FILTERS), function(page, body)
     local is_last = page.next_page_token == ""
-    if #page.assignments == 0 and not widths and is_last then
+    if is_last and #page.assignments == 0 and not widths then
       warn_of_unknown_members(c, call)
     end
     if call.global.json then
@@ -244,7 +245,7 @@ local function print_assignment_pages(c, call)
       is_open = output.is_for_terminal() and (not is_last or call.options.state == "moving" or call.options.target)
       widths = show_assignments(page.assignments, widths, is_open)
     end
-  end)
+  end, call.global.json)
   if is_open then
     show_assignments({}, widths, false)
   end

@@ -186,10 +186,13 @@ local list = {
   run = function(c, call)
     local query, records, raw = client.fields(call.options, { "prefix", "label", "role", "owner" }), {}, {}
     local terms = selector.extract(query, "label")
+    local is_undecoded = call.global.json and not call.is_function and #terms == 0
     c:each_page("/v1/topics", query, function(page, body)
       raw[#raw + 1] = selector.filter_page(page, body, "topics", terms)
-      table.move(page.topics, 1, #page.topics, #records + 1, records)
-    end)
+      if not is_undecoded then
+        table.move(page.topics, 1, #page.topics, #records + 1, records)
+      end
+    end, is_undecoded)
     output.pages(call, records, raw, show_topics)
   end,
 }

@@ -142,10 +142,10 @@ static void offer_topic(struct http_watch *w, const struct fsm_change *c)
 	}
 }
 
-static void offer_list(struct http_watch_room *r, struct http_watch *first, size_t which, const struct fsm_change *c)
+/* `line` is rendered for the first watch that needs it, and then serves all lists. */
+static void offer_list(struct http_watch_room *r, struct http_watch *first, size_t which, const struct fsm_change *c,
+                       struct str *line)
 {
-	struct str line = { NULL, 0 };
-
 	for (struct http_watch *w = first; w; w = w->links[which].next) {
 		if (w->state == LIVE)
 			offer_topic(w, c);
@@ -153,22 +153,24 @@ static void offer_list(struct http_watch_room *r, struct http_watch *first, size
 		if (w->is_doomed || w->offered == r->change || !svc_watch_passes(&w->filter, c))
 			continue;
 		w->offered = r->change;
-		if (!line.p)
-			line = watch_change_line(&r->line, c);
+		if (!line->p)
+			*line = watch_change_line(&r->line, c);
 		w->is_urgent |= c->domain == FSM_DOMAIN_MEMBERS && str_eq(c->key, watch_member(w));
-		offer(w, line, c->index);
+		offer(w, *line, c->index);
 	}
 }
 
 static void offer_change(struct http_watch_room *r, const struct fsm_change *c)
 {
+	struct str line = { NULL, 0 };
+
 	if (c->record.len == 0)
 		return;
 	r->change++;
 	watch_routes_offer(r, c);
-	offer_list(r, r->domains[c->domain].first, (unsigned)LINK_DOMAIN + c->domain, c);
+	offer_list(r, r->domains[c->domain].first, (unsigned)LINK_DOMAIN + c->domain, c, &line);
 	for (size_t at = 0; at < c->members.len; at += strlen(c->members.p + at) + 1)
-		offer_list(r, watch_member_list(r, str_of(c->members.p + at))->first, LINK_MEMBER, c);
+		offer_list(r, watch_member_list(r, str_of(c->members.p + at))->first, LINK_MEMBER, c, &line);
 }
 
 static void doom_list(struct http_watch_list *l, size_t which, enum http_watch_end why)

@@ -1,6 +1,7 @@
 # Benchmarks. They measure the daemon as it is packaged, with link-time optimisation.
 
 BENCH_VEENAD ?= $(B)/lto/veenad
+IDLE_PEER := $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-peers)
 
 BENCH_PROGRAMS := $(patsubst tests/bench/%.c,$(B)/release/bench/%,$(sort $(wildcard tests/bench/*.c)))
 $(BENCH_PROGRAMS): $(B)/release/bench/%: $(B)/release/tests/bench/%.o $(call archives_of,release,control)
@@ -43,6 +44,10 @@ bench-command: all $(OLD_VEENAD) $(B)/release/bench/load $(B)/release/lib/proc.s
 .PHONY: bench-fleet
 bench-fleet: all $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark the controller with simulated brokers (SIZES=100x100000 PART=rack)
 	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) BENCH=$(B)/release/bench VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/fleet.lua
+
+.PHONY: bench-idle-brokers
+bench-idle-brokers: all $(IDLE_PEER) $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark idle brokers against the last release and etcd (SIZES='12 90')
+	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) BENCH=$(B)/release/bench VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/idle_brokers.lua
 
 .PHONY: bench-rule
 bench-rule: all $(BENCH_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark a layout rule on one topic among many partitions (PARTITIONS=100000 COPY_S=2)

@@ -1,5 +1,5 @@
 // Idle-workers runs many workers without work in one process, for tests/bench/idle_workers.lua. It prints a line when
-// a shard starts or stops.
+// a shard starts or stops. The workers join one by one, and SIGHUP replaces one after another.
 package main
 
 import (
@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"os/signal"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"veena/client"
@@ -22,19 +24,48 @@ func work(ctx context.Context, _ worker.Shard) error {
 	return nil
 }
 
+// joinEvery is no divisor of the heartbeat interval, so the workers' heartbeats are spread over it.
+const joinEvery = 73 * time.Millisecond
+
+// start runs a worker. The function that it returns stops the worker, and waits until that has left.
+func start(urls []string, token string, number int) (stop func()) {
+	first := number % len(urls)
+	rotated := append(append([]string{}, urls[first:]...), urls[:first]...)
+	config := worker.Config{Veena: client.Config{URLs: rotated, Token: token}, Topics: []string{"jobs"},
+		Name: fmt.Sprint("w", number)}
+	ctx, cancel := context.WithCancel(context.Background())
+	hasLeft := make(chan struct{})
+	go func() {
+		if err := worker.Run(ctx, config, work); err != nil {
+			log.Fatal(err)
+		}
+		close(hasLeft)
+	}()
+	time.Sleep(joinEvery)
+	return func() {
+		cancel()
+		<-hasLeft
+	}
+}
+
 func main() {
 	urls, token := strings.Split(os.Args[1], ","), os.Args[2]
 	count, err := strconv.Atoi(os.Args[3])
 	if err != nil {
 		log.Fatal(err)
 	}
-	for i := 0; i < count; i++ {
-		first := i % len(urls)
-		rotated := append(append([]string{}, urls[first:]...), urls[:first]...)
-		config := worker.Config{Veena: client.Config{URLs: rotated, Token: token}, Topics: []string{"jobs"},
-			Name: fmt.Sprint("w", i)}
-		go func() { log.Fatal(worker.Run(context.Background(), config, work)) }()
-		time.Sleep(9 * time.Second / time.Duration(count))
+	hangup := make(chan os.Signal, 1)
+	signal.Notify(hangup, syscall.SIGHUP)
+	stops := make([]func(), count)
+	for i := range stops {
+		stops[i] = start(urls, token, i)
 	}
+	fmt.Println("joined")
+	<-hangup
+	for i, stop := range stops {
+		start(urls, token, count+i)
+		stop()
+	}
+	fmt.Println("been replaced")
 	select {}
 }

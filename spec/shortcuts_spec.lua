@@ -235,6 +235,39 @@ describe("the shortcuts for a rule", function()
   end)
 end)
 
+describe("a brief audit", function()
+  -- Returns the count of each rule, and the partitions that break it, without their problems.
+  local function list_violations(policies, cluster, is_brief)
+    local violations, lines = veena.audit(policies, cluster, true, is_brief)
+    local found = {}
+    for _, violation in ipairs(violations) do
+      found[violation.goal] = { count = violation.partitions }
+    end
+    for name, rule in lines:gmatch("\n([^\t]*)\t([^\t]*)") do
+      found[rule][name] = true
+    end
+    return found, lines
+  end
+
+  it("lists the same partitions as a full one, but does not ask which replica is forbidden", function()
+    local cluster = veena.cluster(draw_cluster(dice.new(1)))
+    local cost = 'function goal.cost(_, _, m) return m.id == "b4" and 1 or 0 end'
+    local conditions = { 'm.id == "b1"', 'plan:count(m, p.topic) > 1', 'm.id == "b2" and m.tags.missing.field' }
+    for _, condition in ipairs(conditions) do
+      for _, hooks in ipairs{ {}, { cost }, { cost, 'goal.problem = "is costly"' } } do
+        local layout = veena.policy{ source = format_layout(condition, hooks), tolerates_errors = true }
+        for _, few_replicas in ipairs{ "0", "math.huge" } do
+          local policies = { rebalance = rebalance(few_replicas), layout = layout }
+          local found, lines = list_violations(policies, cluster, true)
+          assert.truthy(found.mine, condition)
+          assert.same(list_violations(policies, cluster, false), found, condition)
+          assert.is_nil(lines:find("is forbidden"), condition)
+        end
+      end
+    end
+  end)
+end)
+
 describe("a rule on a large cluster", function()
   local function build(max_moves)
     local description = { members = {}, topics = {}, assignments = {}, settings = { max_moves = max_moves } }

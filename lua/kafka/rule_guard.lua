@@ -23,7 +23,9 @@ local UNBROKEN = { count = 0, listed = 0, partitions = {} }
 ---@param outdated? veena.KafkaPartition[] as for Model:show
 ---@return table<string, veena.KafkaViolation> by rule
 local function audit(run, view, outdated)
-  local violations, lines = spec.audit(run.policies, run.model:show(view, outdated), true)
+  local with_list = true
+  local is_brief = true
+  local violations, lines = spec.audit(run.policies, run.model:show(view, outdated), with_list, is_brief)
   local by_rule = {}
   for _, violation in ipairs(violations) do
     by_rule[violation.goal] = { count = violation.partitions, listed = 0, partitions = {} }
@@ -118,6 +120,9 @@ function rule_guard.new(run)
     if #batch == remaining then
       return nil
     end
+    if not last then -- The report has left the model in that layout, and a return to it would repeat every change.
+      last = audit(run, plan:layout_with(plan.changes, plan.is_up, true))
+    end
     local outdated = replace_tried(batch)
     local found = audit(run, view, is_shown and outdated or nil)
     is_shown = true
@@ -125,7 +130,6 @@ function rule_guard.new(run)
       return nil
     elseif not first then
       first = audit(run, plan:layout_with({}, plan.is_up, true))
-      last = audit(run, plan:layout_with(plan.changes, plan.is_up, true))
       is_shown = false
     end
     return find_new_violation(batch, found, first, last)

@@ -75,21 +75,34 @@ local function report_sample(plan, name, list, problem)
 end
 
 -- Reports the violations in this run's part of the worklist. An error in a hook counts as one.
+--
+-- The worklist knows that a rule forbids one of a partition's replicas, but not which. Finding that out costs far more
+-- than the search did, so a brief audit leaves the problem empty.
 ---@type fun(plan: engine.Plan, is_reported: function, report: function)
 local function check_worklist(plan, is_reported, report)
-  local lists, seen = {}, {}
+  local _, is_brief = plan.cluster:audit_part()
+  local lists = {}
+  local seen = {}
+  for _, goal in ipairs(plan.goals) do
+    lists[goal] = {}
+    seen[goal] = {}
+  end
   for _, item in ipairs(require("engine.worklist").read(plan).items) do
     for _, at in ipairs(item.found) do
       local goal = at.check.goal
-      local key = (at.hook_error or is_reported(plan, goal)) and name_of(at) .. " " .. goal.name
-      if key and not seen[key] then
-        seen[key], lists[goal] = true, lists[goal] or {}
-        table.insert(lists[goal], at)
+      local name = name_of(at)
+      if not seen[goal][name] and (at.hook_error or is_reported(plan, goal)) then
+        seen[goal][name] = true
+        if is_brief and at.check.hook == "forbids" and not goal.soft then
+          report(goal.name, name, "", 1)
+        else
+          table.insert(lists[goal], at)
+        end
       end
     end
   end
   for _, goal in ipairs(plan.goals) do
-    check(plan, goal, lists[goal] or {}, report)
+    check(plan, goal, lists[goal], report)
   end
 end
 

@@ -35,12 +35,12 @@ static LUA_JUMPS void push_unprotected(lua_State *L, const struct unprotected *f
 
 /* It starts from an empty worklist, so that it examines every partition. */
 static LUA_JUMPS int audit_all(lua_State *L, struct spec_policy *p, struct cluster_view *view, struct view_audit *audit,
-                               struct buf *list)
+                               struct buf *list, bool is_brief)
 {
 	struct sandbox_fault fault;
 	int rc = 0;
 	worklists_clear(view->worklists);
-	*audit = (struct view_audit){ .found.list = list };
+	*audit = (struct view_audit){ .is_brief = is_brief, .found.list = list };
 	if (list)
 		buf_clear(list);
 	while (rc == 0 && !audit->is_complete) {
@@ -58,6 +58,7 @@ int spec_audit(lua_State *L)
 	struct spec_cluster *cluster = spec_check_cluster(L, CLUSTER);
 	/* The cluster owns this scratch buffer, so an error cannot leak it. */
 	struct buf *list = lua_toboolean(L, CLUSTER + 1) ? &cluster->json : NULL;
+	const bool is_brief = lua_toboolean(L, CLUSTER + 2);
 	lua_settop(L, CLUSTER);
 	struct cluster_view view = cluster->view;
 	view.worklists = &cluster->audited;
@@ -73,7 +74,7 @@ int spec_audit(lua_State *L)
 	struct spec_policy *p = lua_isnil(L, REBALANCE) ? shipped : luaL_checkudata(L, REBALANCE, SPEC_POLICY_TYPE);
 	struct view_audit *audit = lua_newuserdatauv(L, sizeof(*audit), 0);
 	p = audit_is_supported(&p->trial.text) ? p : shipped;
-	while (audit_all(L, p, &view, audit, list) != 0) {
+	while (audit_all(L, p, &view, audit, list, is_brief) != 0) {
 		spec_end_call(L, p);
 		if (p == shipped)
 			return luaL_error(L, "the state could not be read");

@@ -257,7 +257,8 @@ LUA_JUMPS int spec_try(lua_State *L);
 
 /* ---- spec_audit.c ---- */
 
-/* veena.audit(policies, cluster, with_list): on request, the second result is the `list` of struct violations. */
+/* veena.audit(policies, cluster, with_list, is_brief): on request, the second result is the `list` of struct
+ * violations. struct view_audit describes `is_brief`. */
 LUA_JUMPS int spec_audit(lua_State *L);
 
 /* ---- spec_workers.c ---- */

@@ -8,14 +8,15 @@
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 
-/* audit_part() returns the part to examine if this run is an audit, and otherwise nothing. */
+/* audit_part() returns the part to examine and `is_brief` if this run is an audit, and otherwise nothing. */
 static LUA_JUMPS int view_audit_part(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
 	if (!v->audit || v->audit->part == VIEW_AUDIT_DRAIN)
 		return 0;
 	lua_pushinteger(L, v->audit->part);
-	return 1;
+	lua_pushboolean(L, v->audit->is_brief);
+	return 2;
 }
 
 /* audited(next) ends the examination of a part. `next` is nil after the last one. */
@@ -51,8 +52,6 @@ static LUA_JUMPS int view_violation(lua_State *L)
 	char text[VIOLATION_TEXT_MAX + 1];
 	read_line(L, 2, new.goal, sizeof(new.goal));
 	read_line(L, 4, text, sizeof(text));
-	lua_pushfstring(L, "%s: %s", partition.p, text);
-	read_line(L, lua_gettop(L), new.example, sizeof(new.example));
 	if (!v->audit || count < 0)
 		return 0;
 	struct violations *all = &v->audit->found;
@@ -61,8 +60,11 @@ static LUA_JUMPS int view_violation(lua_State *L)
 		i++;
 	if (i == VIOLATION_GOALS_MAX)
 		return 0;
-	if (i == all->count)
+	if (i == all->count) {
+		lua_pushfstring(L, "%s: %s", partition.p, text);
+		read_line(L, lua_gettop(L), new.example, sizeof(new.example));
 		all->goals[all->count++] = new;
+	}
 	all->goals[i].partitions += (uint64_t)count;
 	if (all->list && all->list->len < VIOLATION_LIST_MAX)
 		buf_printf(all->list, "\n%.300s\t%s\t%s", partition.p, new.goal, text);

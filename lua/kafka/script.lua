@@ -148,12 +148,12 @@ function script.preserve_throttles(plan, changes, path)
   end
   local file = quote_path(path .. ".throttles")
   local describe = ("kafka-configs.sh %s --describe --entity-type"):format(SERVER)
-  local save = ('[ -e %s ] || { standing=$(%s brokers && for name in %s; do %s topics --entity-name "$name" ' ..
-    '|| exit; done) && echo "$standing" >%s; }'):format(file, describe, throttled.topics, describe, file)
-  -- Kafka removes no throttle while any reassignment runs. After a failure, or before the batch has started, the rest
-  -- is still restored, and the file stays.
+  -- While any reassignment runs, its throttle would be saved as a standing one, and Kafka removes no throttle.
   local reassign = "kafka-reassign-partitions.sh " .. SERVER
   local is_idle = reassign .. [[ --list | awk '{ print } /^No partition/ { is_idle = 1 } END { exit !is_idle }']]
+  local save = ('[ -e %s ] || { %s && standing=$(%s brokers && for name in %s; do %s topics --entity-name "$name" ' ..
+    '|| exit; done) && echo "$standing" >%s; }'):format(file, is_idle, describe, throttled.topics, describe, file)
+  -- After a failure, or before the batch has started, the rest is still restored, and the file stays.
   local verify = ('failed=; reply=$(%s --reassignment-json-file %s --verify) || failed=1; echo "$reply"; ' ..
     'case $reply in *"rather than"*) failed=1 ;; esac'):format(reassign, quote_path(path))
   local add_each = ('while read -r type name setting; do kafka-configs.sh %s --alter --entity-type "$type" ' ..

@@ -15,6 +15,7 @@ file=      # that batch without the skipped topics
 in_flight= # the batch that Kafka may be working on
 moving=    # the partitions that Kafka was reassigning when it was last asked
 skipped=   # the topics that are gone
+typed=     # the files in which the printed commands have saved throttles
 described= # the output of kafka-topics, until it is outdated
 is_known=  # set once Kafka has been recognized as the cluster of the plan
 is_stale=  # set if only a new plan can go on
@@ -35,6 +36,8 @@ leave() {
 	[ "$file" = "$batch" ] || rm -f "$file"
 	[ -z "$skipped" ] || warn "Skipped topics:$skipped" \
 		"warning: a topic that you lack the rights to describe looks the same as a deleted one"
+	[ -z "$typed" ] || warn "warning: this script has not restored the standing throttles in$typed." \
+		"Once nothing is in flight, run the last command that the planner printed for that batch."
 	[ "$status" -ne 0 ] || exit 0
 	if [ -n "$in_flight" ]; then
 		warn "In flight: $in_flight, if Kafka has accepted it. Kafka continues it without this script."

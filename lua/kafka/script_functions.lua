@@ -159,6 +159,7 @@ find_state() {
 check() {
 	[ "$file" = "$batch" ] || rm -f "$file"
 	batch=$1 file=$1 former=$2 planned_topics=$3
+	[ ! -e "$batch.throttles" ] || typed="$typed $batch.throttles"
 	select_file
 	find_state
 	if [ "$state" = finished ] && grep -q '"topic"' "$file"; then

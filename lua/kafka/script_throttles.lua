@@ -138,6 +138,7 @@ restore_throttles() {
 	for round in 1 2 3 4; do
 		[ -s "$saved" ] || return 0
 		retry describe_topics && retry describe_brokers || return 1
+		[ -n "$batch" ] || require_planned_cluster # A batch has compared the cluster with the plan.
 		described=
 		differences=$(compare_throttles $((round == 4))) || return 1
 		write_saved "$(printf '%s\n' "$differences" | awk 'sub(/^keep /, "")')"
@@ -163,10 +164,7 @@ restore_throttles() {
 }
 
 if [ "$1" = --restore-throttles ]; then
-	if [ -s "$saved" ]; then
-		retry describe_topics || fail "$output" "The topics could not be described."
-		require_planned_cluster
-	fi
+	[ ! -s "$saved" ] || retry describe_topics || fail "$output" "The topics could not be described."
 	restore_throttles || fail "Not all throttles could be restored."
 	echo "No throttle of this script is set."
 	exit

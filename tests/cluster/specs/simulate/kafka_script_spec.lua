@@ -357,6 +357,29 @@ describe("the throttles of a plan for Kafka", function()
 		assert.matches("%-%-verify %-%-preserve%-throttles$", report.batches[1].commands[2])
 	end)
 
+	case("of a running batch are not saved as standing ones if all printed commands are pasted at once", function(sh)
+		local batches = plan_on(sh, throttled_kafka()).batches
+		local function paste(batch)
+			sh:ok(("%s %s; %s; %s; :"):format(ENVIRONMENT, batch.save_command, table.concat(batch.commands, "; "),
+				batch.restore_command))
+		end
+		change_kafka(sh, { is_slow = true })
+		for _, batch in ipairs(batches) do paste(batch) end
+		change_kafka(sh, { is_slow = false })
+		for _, batch in ipairs(batches) do paste(batch) end
+		assert.equal("abc", list_moved(sh))
+		assert_configs(sh, throttled_kafka())
+	end)
+
+	case("that the printed commands have saved are named by the script, and can be restored after it", function(sh)
+		local batch = plan_on(sh, throttled_kafka()).batches[1]
+		sh:ok(("%s %s; %s"):format(ENVIRONMENT, batch.save_command, batch.commands[1]))
+		assert.matches("not restored[^\n]* batch%-001.json.throttles%.[^\n]*\n[^\n]*\n$", run_on(sh, 0))
+		sh:ok(ENVIRONMENT .. batch.restore_command)
+		assert_configs(sh, throttled_kafka())
+		assert.not_matches("warning", run_on(sh, 0))
+	end)
+
 	case("cause a warning if an earlier reassignment seems to have left them", function(sh)
 		save(sh, rows_of("1,2"), "1 a\n2 b\n3 b", ("%s=0:1,0:2,%s=0:3"):format(LEADERS, FOLLOWERS))
 		assert.matches("t has a throttle that an earlier reassignment may have left", select(2, plan(sh, "--drain 2")))
@@ -440,6 +463,21 @@ describe("a topic that is deleted under a plan for Kafka", function()
 		change_kafka(sh, { events = { { at = "^topics", topics = { a = false, b = false, c = false } } } })
 		sh:exits(1, ENVIRONMENT .. "sh b/run.sh --restore-throttles", "does not list the topics")
 		sh:ok("test -s b/saved-throttles.txt")
+	end)
+
+	case("is not assumed by a plan without changes, which restores the throttles of an earlier one", function(sh)
+		plan_on(sh, throttled_kafka(), "")
+		change_kafka(sh, { events = { { at = "verify", signal = "TERM" } } })
+		run_on(sh, 143)
+		sh:ok("bin/kafka-topics.sh >topics && " .. SIMULATE .. "--drain 2 --set leaders=off && test ! -e b/batch-001.json")
+		local planned = read_kafka(sh)
+		local other = { topics = {}, brokers = { ["1"] = { [LEADER_RATE] = "6" }, ["2"] = {}, ["3"] = {} } }
+		change_kafka(sh, other)
+		assert.matches("does not list the topics", run_on(sh, 1))
+		assert.same(other.brokers, read_kafka(sh).brokers)
+		change_kafka(sh, planned)
+		run_on(sh, 0)
+		assert_configs(sh, throttled_kafka())
 	end)
 
 	case("is skipped during its batch even if it was the last topic", function(sh)

@@ -111,6 +111,6 @@ bench-controllers: $(PEERS_DIR)/kafka/Commands.class $(PEERS_DIR)/helix/Commands
 bench-kafka-planner: deps-controllers all $(PEERS_DIR)/kafka/Commands.class ## Benchmark the Kafka planner against Kafka's own proposal (SEED=1)
 	@$(on_idle) $(call LUA_PATHS,release) PEERS=$(PEERS_DIR) VEENA=$(B)/veena $(LUA) tests/bench/kafka_planner.lua
 kafka-trial: $(PEERS_DIR)/kafka3/fetched
-kafka-trial: deps-controllers all $(B)/release/lib/proc.so $(PEERS_DIR)/kafka/Commands.class ## Try the Kafka planner and its guide on a real Kafka (PART='script zookeeper guide' CAPTURE=dir)
+kafka-trial: deps-controllers all $(B)/release/lib/proc.so $(PEERS_DIR)/kafka/Commands.class ## Try the Kafka planner and its guide on a real Kafka (PART='script zookeeper untidy untidy-zookeeper guide' CAPTURE=dir)
 	@$(call LUA_PATHS,release) PEERS=$(PEERS_DIR) VEENA=$(B)/veena _JAVA_OPTIONS=-XX:TieredStopAtLevel=1 \
 		$(LUA) tests/bench/kafka_trial.lua

@@ -1,6 +1,6 @@
 -- Try the Kafka planner on a real Kafka: its predictions of failures, the guide under load, and run.sh.
--- PART=guide, script or zookeeper runs only that part, each of which has its own Kafka. The last is the script's part
--- on Kafka 3 with ZooKeeper.
+-- PART=guide, script, zookeeper, untidy or untidy-zookeeper runs only that part, each of which has its own Kafka. The
+-- part zookeeper is the script's part on Kafka 3 with ZooKeeper.
 -- With CAPTURE=DIR, Kafka's outputs are kept as the fixtures of tests/cluster/specs/simulate/kafka_plans_spec.lua.
 
 local harness = require "cluster.harness"
@@ -315,14 +315,17 @@ local function try_refused_batch(standing)
 	check_settings(standing, "a refused batch")
 end
 
-local function try_printed_commands(standing)
-	local report = json.decode(execute("plan --drain 2 --minimal --strict --json --batches typed 2>/dev/null"))
-	local batch = report.batches[1]
+local function type_commands(batch)
 	execute(batch.save_command)
 	for _, command in ipairs(batch.commands) do
 		await(command, function() return not execute("THROTTLE=50000000; " .. command):find("in progress") end)
 	end
 	execute(batch.restore_command)
+end
+
+local function try_printed_commands(standing)
+	local report = json.decode(execute("plan --drain 2 --minimal --strict --json --batches typed 2>/dev/null"))
+	type_commands(report.batches[1])
 	assert(not topics("--describe"):find("Replicas: [%d,]*2"), "broker 2 is not drained")
 	check_settings(standing, "the printed commands")
 	reassign("typed/undo/before-001.json")
@@ -368,6 +371,65 @@ local function try_script()
 	try_untidy_cluster()
 end
 
+local SMALL_DISK, MAX_DISK = 4e6, 0.85
+local DISKS = "id,rack,capacity\n1,a,1GB\n2,b,1GB\n3,c,%s\n4,a,%dB\n5,a,1GB\n"
+local PLAN_WITH_DISKS = "veena simulate --from topics.txt --members disks.csv --sizes sizes.txt --minimal --strict " ..
+	"--exclude 5 "
+
+local function write_disks(third_capacity)
+	assert(io.open(c.dir .. "/disks.csv", "w")):write(DISKS:format(third_capacity, SMALL_DISK)):close()
+end
+
+-- Saves Kafka's state, and checks it. `counts` has a digit for each partition: its number of replicas.
+local function check_untidy_layout(counts)
+	execute("plan --minimal")
+	local found = ""
+	for ids in harness.read(c.dir .. "/topics.txt"):gmatch("\tReplicas: (%S+)") do
+		assert(not ids:find("[15]"), "the drained or the excluded broker has a replica: " .. ids)
+		found = found .. select(2, ids:gsub("%d+", ""))
+	end
+	assert(found == counts, ("the partitions have %s replicas instead of %s"):format(found, counts))
+	local used = 0
+	for _, broker in ipairs(json.decode(harness.read(c.dir .. "/sizes.txt"):match("{.*")).brokers) do
+		for _, replica in ipairs(broker.broker == 4 and broker.logDirs[1].partitions or {}) do used = used + replica.size end
+	end
+	assert(used <= MAX_DISK * SMALL_DISK, ("broker 4 has %d bytes"):format(used))
+	print(("ok  the partitions have %s replicas, none on broker 1 or 5, and the small disk is %.0f%% full")
+		:format(counts, 100 * used / SMALL_DISK))
+end
+
+-- Broker 1 is drained. Of the others in its rack, broker 4 has space for only a few replicas, and broker 5 is excluded.
+local function try_untidy_plans()
+	start_kafka(5, function() return kafka.start_small(c, { "a", "b", "c", "a", "a" }, peer) end)
+	topics("--create --topic mixed --config min.insync.replicas=1 --replica-assignment " .. ("1:2"):rep(8, ","))
+	produce("mixed", 12000)
+	local rows = { { topic = "mixed", partition = 0, replicas = { 1, 2, 3 } },
+		{ topic = "mixed", partition = 1, replicas = { 1 } } }
+	assert(io.open(c.dir .. "/mixed.json", "w")):write(json.encode { version = 1, partitions = rows }):close()
+	reassign("mixed.json")
+	follow_guide("Save the cluster's state")
+	local unlimited = json.decode(execute("plan --minimal --exclude 5 --drain 1 --json 2>/dev/null")).after.members[4]
+	assert(unlimited.id == "4" and unlimited.bytes > SMALL_DISK, "broker 4 would have enough space without a capacity")
+
+	write_disks("3MB")
+	local ok, output = pcall(execute, PLAN_WITH_DISKS .. "--drain 1")
+	assert(not ok and output:find("of replicas do not fit"), output)
+	print("ok  a drain onto small disks is refused: " .. output:match("incomplete: ([^\n]*do not fit[^\n]*)"))
+
+	write_disks("1GB")
+	output = execute(PLAN_WITH_DISKS .. "--drain 1 --batches drain --batch-moves 4")
+	assert(output:find("the replica counts differ[^\n]*%-%-replicas mixed=2"), output)
+	assert(run_script("drain"))
+	check_result("drain")
+	check_untidy_layout("31222222")
+
+	local report = json.decode(execute(PLAN_WITH_DISKS ..
+		"--exclude 1 --replicas mixed=2 --json --batches even 2>/dev/null"))
+	for _, batch in ipairs(report.batches) do type_commands(batch) end
+	check_result("even")
+	check_untidy_layout("22222222")
+end
+
 local function try_guide()
 	start_kafka(6, function() return kafka.start_real(c, RACKS, 6) end)
 	local records = 1000
@@ -404,10 +466,12 @@ local function try_guide()
 end
 
 io.stdout:setvbuf("line")
-local PARTS, PART = { script = try_script, zookeeper = try_script, guide = try_guide }, os.getenv("PART") or ""
-for name in (PART ~= "" and PART or "script zookeeper guide"):gmatch("%S+") do
+local PARTS = { script = try_script, zookeeper = try_script, guide = try_guide, untidy = try_untidy_plans,
+	["untidy-zookeeper"] = try_untidy_plans }
+local PART = os.getenv("PART") or ""
+for name in (PART ~= "" and PART or "script zookeeper untidy untidy-zookeeper guide"):gmatch("%S+") do
 	local part = assert(PARTS[name], "no such part: " .. name)
-	peer = name == "zookeeper" and "kafka3" or "kafka"
+	peer = name:find("zookeeper") and "kafka3" or "kafka"
 	c = harness.new { dir = PEERS, nodes = 1 }
 	local ok, problem = pcall(tasks.run, part)
 	c:close()

@@ -46,10 +46,10 @@ for brokers in SIZES:gmatch("%d+") do
 			print_rows({ brokers = brokers, partitions = 70 * math.min(brokers, 60), disks = disks, seeds = SEEDS },
 				{ "growth", "drain", "rule", "slow_rule" })
 		end
-		-- Realistic brokers need a pass for every copy, so these fleets have fewer partitions, and large ones one seed.
+		-- Realistic brokers need a pass for every copy, so these fleets have fewer partitions.
 		if PARTS:find("copies") then
-			print_rows({ brokers = brokers, partitions = 21 * math.min(brokers, 40), disks = disks,
-				seeds = brokers <= 30 and SEEDS or 1 }, { "removal", "replacement" })
+			print_rows({ brokers = brokers, partitions = 21 * math.min(brokers, 40), disks = disks, seeds = SEEDS },
+				{ "removal", "replacement" })
 		end
 	end
 end

@@ -157,11 +157,15 @@ local function reload(_, call)
     client.fail(EXIT.USAGE, ("reload: %q is not a valid process id"):format(call.args[1]))
   end
   local count = 0
-  local failure = require("veena.worker.reload_socket").call(pid, function(shard)
+  local function on_restarted(shard)
     count = count + 1
     print("restarted " .. shard)
     io.stdout:flush()
-  end)
+  end
+  local function on_warning(warning)
+    io.stderr:write("warning: ", warning, "\n")
+  end
+  local failure = require("veena.worker.reload_socket").call(pid, on_restarted, on_warning)
   if failure then
     client.fail(EXIT.FAILED, "reload: " .. failure)
   elseif count == 0 then

@@ -27,11 +27,13 @@ local CHECKS_PER_LEASE = 40
 ---@field started_at number?
 ---@field is_stopping boolean? it has exited or was signalled
 ---@field overdue_at number? when its supervisor counts as frozen
+---@field stop_cause worker.StopCause? the first one; nil if only the supervisor has stopped it
 ---@field is_revoked boolean?
 ---@field is_killed boolean?
 ---@field has_ended boolean? all its descendants have exited too
 ---@field failure string? how it ended without being asked to
 ---@field code integer? its exit status in that case
+---@field unclean_exit string? how it ended after SIGTERM, unless that was clean
 ---@field output string? with `captures_output`, once it has ended
 ---@field usage worker.Usage? the last measurement
 ---@field measured_at number?
@@ -85,6 +87,7 @@ local function receive(message)
     command.usage, command.measured_at = message.usage, message.at
   elseif message.event == "ended" then
     command.code = message.code
+    command.unclean_exit = message.unclean_exit
     command.output = message.output
     finish(command, message.failure)
   end
@@ -174,8 +177,9 @@ end
 
 -- Begins the grace period, unless it has begun.
 ---@param command worker.Command
----@param is_revoked boolean? later responses do not renew its lease, so it must end within the current one
-function commands.stop(command, is_revoked)
+---@param cause worker.StopCause later responses do not renew a "revoked" one's lease, so it must end within the current
+function commands.stop(command, cause)
+  local is_revoked = cause == "revoked"
   if not supervisor or command.has_ended or command.is_revoked or command.overdue_at and not is_revoked then
     return
   end
@@ -184,6 +188,9 @@ function commands.stop(command, is_revoked)
   if is_revoked then
     stop_by = math.min(stop_by, deadline(lease_until).kill)
     overdue_at = math.min(overdue_at, math.max(lease_until - OVERDUE_AT * lease_s, now + OVERDUE_AT * lease_s))
+  end
+  if not command.is_stopping then
+    command.stop_cause = command.stop_cause or cause
   end
   command.overdue_at, command.is_revoked = overdue_at, is_revoked
   supervisor.send{ stop = command.id, by = stop_by }

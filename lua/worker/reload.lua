@@ -6,6 +6,7 @@ local directory = require "veena.worker.directory"
 local loop = require "veena.member.loop"
 local reload_socket = require "veena.worker.reload_socket"
 local shards = require "veena.worker.shards"
+local stops = require "veena.worker.stops"
 
 local POLL_S = 0.05
 
@@ -14,6 +15,7 @@ local reload = {}
 local descriptor, listen_problem ---@type integer?, string?
 local waiting = {} ---@type table<any, fun(message: table)> the callers that wait for the next reload
 local requested = loop.signal()
+local warnings = {} ---@type string[] for the next message to the callers
 local is_requested, is_cancelled = false, false
 
 function reload.listen()
@@ -61,7 +63,12 @@ end
 ---@return string? failure
 local function restart(begun)
   local shard = begun[#begun]
+  local stopped ---@type worker.Command?
   while true do
+    if stopped and stopped.has_ended then
+      warnings[#warnings + 1] = stops.find_warning(shard.name, stopped)
+      stopped = nil
+    end
     local obstacle = find_obstacle(begun)
     if obstacle or not shards.is_kept(shard) or is_restarted(shard) then
       return obstacle
@@ -69,7 +76,8 @@ local function restart(begun)
       return "the worker has no lease"
     elseif shard.command and shard.generation < shards.generation then
       shard.is_reloading = shard.is_reloading or shard.state == "running"
-      commands.stop(shard.command)
+      stopped = shard.command
+      commands.stop(shard.command, "reload")
     end
     loop.sleep(POLL_S)
   end
@@ -139,6 +147,10 @@ function reload.run()
       waiting[pipe] = nil
     end
     local function tell(message)
+      if warnings[1] then
+        message.warnings = warnings
+        warnings = {}
+      end
       for _, send in ipairs(callers) do
         send(message)
       end

@@ -2,7 +2,8 @@
 --
 -- The socket only reports. A reload is requested with SIGUSR2, so the kernel decides who may do that. The worker sends
 -- { is_listening } at once. For the first reload that begins after that, it sends { restarted = SHARD } for each shard,
--- and then { is_done, failure? }.
+-- and then { is_done, failure? }. Both can have a list of `warnings`; a caller of 0.7.0 would take a message of their
+-- own for the last.
 
 local channel = require "veena.worker.channel"
 local process = require "veena.process"
@@ -64,8 +65,9 @@ end
 -- Requests a reload from the worker with this process id, and waits for its end.
 ---@param pid integer
 ---@param on_restarted fun(shard: string)
+---@param on_warning fun(warning: string)
 ---@return string? failure
-function reload_socket.call(pid, on_restarted)
+function reload_socket.call(pid, on_restarted, on_warning)
   local exists, problem, code = uv.kill(pid, 0)
   if not exists then
     return code == "ESRCH" and ("no process has the id %d"):format(pid)
@@ -88,6 +90,9 @@ function reload_socket.call(pid, on_restarted)
   timer:start(GREETING_MS, 0, function() result = { failure = "the worker does not respond" } end)
   assert(pipe:open(descriptor))
   channel.open(pipe, function(message)
+    for _, warning in ipairs(message and message.warnings or {}) do
+      on_warning(warning)
+    end
     if not message then
       result = result or { failure = "the worker closed the connection before the reload had finished" }
     elseif message.is_listening then

@@ -22,8 +22,13 @@ local uv = require "luv"
 ---@field finish_capture (fun(): string?)? with `captures_output`, once it is spawned
 ---@field failure string? how it ended without being asked to
 ---@field code integer? its exit status in that case
+---@field unclean_exit string? how it ended after SIGTERM, unless that was clean
 
 local run = {}
+
+local SIGKILL = 9
+local SIGTERM = 15
+local TERMINATED = 128 + SIGTERM -- the status with which shells and the JVM report a death by SIGTERM
 
 local function close_pipe(ends)
   uv.fs_close(ends.read)
@@ -58,14 +63,30 @@ local function environment(extra)
   return list
 end
 
+---@type fun(event: { code: integer, signal: integer }): string
+local function describe_exit(event)
+  if event.signal == 0 then
+    return "the command exited with status " .. event.code
+  end
+  return "the command was killed by signal " .. event.signal
+end
+
+---The supervisor reports its own SIGKILL separately.
+---@type fun(r: worker.Run, event: { code: integer, signal: integer }): boolean
+local function is_expected(r, event)
+  if event.signal == 0 then
+    return event.code == 0 or event.code == TERMINATED
+  end
+  return event.signal == SIGTERM or event.signal == SIGKILL and r.signal == "kill"
+end
+
 local function note_exit(r, event)
   r.state = "exited"
-  if r.signal then
-    return
-  elseif event.signal == 0 then
-    r.code, r.failure = event.code, "the command exited with status " .. event.code
-  else
-    r.failure = "the command was killed by signal " .. event.signal
+  if not r.signal then
+    r.failure = describe_exit(event)
+    r.code = event.signal == 0 and event.code or nil
+  elseif not is_expected(r, event) then
+    r.unclean_exit = describe_exit(event)
   end
 end
 

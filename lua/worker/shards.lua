@@ -6,6 +6,7 @@ local launch = require "veena.worker.launch"
 local liveness = require "veena.worker.liveness"
 local loop = require "veena.member.loop"
 local startup = require "veena.worker.startup"
+local stops = require "veena.worker.stops"
 
 local FIRST_DELAY_S, DELAY_MAX_S = 0.5, 30 -- before a restart; it doubles with each failure in a row
 local ATTEMPTS = 3 -- A shard is released with an error after this many failures under one token.
@@ -121,13 +122,25 @@ local function is_revoked(shard, grant)
   return not has_token(shard, grant) or shard.grant.write_without_lease ~= grant.write_without_lease
 end
 
-local function is_outdated(shard, grant)
-  return is_revoked(shard, grant) or shard.grant.release or is_stopping or shard.grant.count ~= grant.count
+---Returns why a command that was started with this grant must stop, or nil.
+---@type fun(shard: worker.Shard, grant: worker.Grant): worker.StopCause?
+local function find_stop_cause(shard, grant)
+  if is_revoked(shard, grant) then
+    return "revoked"
+  elseif is_stopping or is_leaving and shard.grant.release then
+    return "leaving"
+  elseif shard.grant.count ~= grant.count then
+    return "resized"
+  elseif shard.grant.release then
+    return "handover"
+  end
+  return nil
 end
 
 local function stop_if_outdated(shard)
-  if is_outdated(shard, shard.started) then
-    commands.stop(shard.command, is_revoked(shard, shard.started))
+  local cause = find_stop_cause(shard, shard.started)
+  if cause then
+    commands.stop(shard.command, cause)
   end
 end
 
@@ -163,7 +176,7 @@ local function watch(shard, command)
     local failure = { reason = reason, is_repeated = is_failing(shard) }
     api.log("%s: %s; stopping it", shard.name, reason)
     set_state(shard, "failed", reason) -- A command that hangs may use its whole grace period.
-    commands.stop(command)
+    commands.stop(command, "failure")
     return failure
   end
   if command.overdue_at then -- It was asked to stop. The time that it takes to finish a job is not a stalled start.
@@ -184,7 +197,7 @@ local function follow(shard, command)
     log_check_output(shard, output)
     -- Further attempts here would keep the shard down for as long again.
     failure = { reason = timeout, is_repeated = is_failing(shard), is_final = true }
-    commands.stop(command)
+    commands.stop(command, "failure")
   elseif not command.is_stopping and not command.overdue_at then
     failure = watch(shard, command)
   end
@@ -199,7 +212,7 @@ local function execute(shard)
   local grant = shard.grant
   local port, problem = launch.choose_port(options, grant)
   shard.generation = shards.generation
-  if is_outdated(shard, grant) or is_leaving then -- That may have happened while the port was tested.
+  if find_stop_cause(shard, grant) or is_leaving then -- That may have happened while the port was tested.
     return
   elseif problem then
     return note_failure(shard, { reason = problem, is_repeated = is_failing(shard) })
@@ -214,9 +227,14 @@ local function execute(shard)
   shard.command = nil
   if failure and has_token(shard, grant) then
     note_failure(shard, failure)
+  elseif command.failure then -- It ended by itself, just before it had to stop.
+    api.log("%s: stopped because %s", shard.name, command.failure)
   else
-    api.log("%s: stopped%s%s", shard.name, command.is_killed and " with SIGKILL" or "",
-      command.overdue_at and "" or " because its lease was not renewed in time")
+    api.log("%s: %s", shard.name, stops.describe(command))
+  end
+  local warning = not command.failure and stops.find_warning(shard.name, command)
+  if warning then
+    api.log("warning: %s", warning)
   end
 end
 

@@ -38,7 +38,8 @@ local function finish(r)
   run.close(r)
   runs[r.id] = nil
   local captured = r.finish_capture and r.finish_capture()
-  send{ id = r.id, event = "ended", failure = r.failure, code = r.code, output = captured }
+  send{ id = r.id, event = "ended", failure = r.failure, code = r.code, unclean_exit = r.unclean_exit,
+    output = captured }
 end
 
 local function start(r, argv)

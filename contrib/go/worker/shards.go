@@ -152,7 +152,7 @@ func (s *shards) finish(each *slot, c *call, err error) {
 		s.noteFailure(each, err, each.isFailing())
 	} else if c.watch.failure != nil && each.grant != nil && each.grant.Token == c.grant.Token {
 		s.noteFailure(each, c.watch.failure, c.watch.isRepeated)
-	} else if err != nil && !errors.Is(err, context.Canceled) {
+	} else if err != nil && !isOnlyCancellation(err) {
 		s.log.Printf("veena: %s/%d stopped with: %v", c.grant.Topic, c.grant.Number, err)
 	}
 	c.cancel()
@@ -161,6 +161,20 @@ func (s *shards) finish(each *slot, c *call, err error) {
 		s.setState(each, stateStarting, "")
 	}
 	s.advance(each)
+}
+
+// isOnlyCancellation reports whether err is the context's own error. A joined error may have a failed cleanup beside it.
+func isOnlyCancellation(err error) bool {
+	var joined interface{ Unwrap() []error }
+	if !errors.As(err, &joined) {
+		return errors.Is(err, context.Canceled)
+	}
+	for _, each := range joined.Unwrap() {
+		if !isOnlyCancellation(each) {
+			return false
+		}
+	}
+	return true
 }
 
 // isFailing reports whether a failure at this moment continues a row of failures.

@@ -171,6 +171,38 @@ func TestStuckCallbackIsLogged(t *testing.T) {
 	}
 }
 
+// joined is what errors.Join returns from Go 1.20 on.
+type joined []error
+
+func (j joined) Error() string   { return fmt.Sprint([]error(j)) }
+func (j joined) Unwrap() []error { return j }
+
+func TestFailedStopIsLogged(t *testing.T) {
+	lost := errors.New("the last upload failed")
+	for _, each := range []struct {
+		err      error
+		isLogged bool
+	}{
+		{nil, false},
+		{context.Canceled, false},
+		{fmt.Errorf("query: %w", context.Canceled), false},
+		{joined{context.Canceled, context.Canceled}, false},
+		{lost, true},
+		{fmt.Errorf("close: %w", joined{context.Canceled, lost}), true},
+	} {
+		var logged strings.Builder
+		s, calls := newScript()
+		s.log = log.New(&logged, "", 0)
+		list(s, first)
+		c := <-calls
+		s.update(nil, boottime.Now(), time.Hour)
+		finish(s, c, each.err)
+		if strings.Contains(logged.String(), "jobs/0 stopped with") != each.isLogged {
+			t.Errorf("%v: got %q", each.err, &logged)
+		}
+	}
+}
+
 // The conformance tester checks the protocol. This runs the package under the race detector, with load reports.
 func TestHandover(t *testing.T) {
 	if os.Getenv("VEENAD") == "" {

@@ -42,6 +42,36 @@ describe("a reload of veena worker", function()
 		assert.same(before, owners(n))
 	end)
 
+	harness.case("warns of each stop that was not clean, and goes on", OPTIONS, function(c)
+		local n = set_up(c, 20, { partitions = 6 })
+		local w = start(c, "a", [[case $SHARD_NUMBER in
+			0) trap 'exit 0' TERM ;; 1) trap 'exit 143' TERM ;; 3) trap 'exit 37' TERM ;; 4) trap 'kill -ABRT $$' TERM ;;
+			5) trap '' TERM ;; esac
+			ulimit -c 0; touch "$0.up$SHARD_NUMBER"; sleep 100 & wait]], "--grace", "1s",
+			"--ready-check", ("rm %s.up$SHARD_NUMBER"):format(c.log))
+		for number = 0, 5 do
+			wait_for(w.out, ("jobs/%d: running"):format(number))
+		end
+		local out = shell(c):ok(("veena reload %d 2>%s.err"):format(w.pid, c.log))
+		assert.equal(6, select(2, out:gsub("restarted", "")))
+		local warnings = {
+			"jobs/3 did not stop cleanly: the command exited with status 37; if it supervises a child process, use --term-main",
+			"jobs/4 did not stop cleanly: the command was killed by signal 6; if it supervises a child process, use --term-main",
+			"jobs/5 did not stop cleanly: it got SIGKILL before it had ended; if it needs more time, raise --grace",
+		}
+		assert.equal("warning: " .. table.concat(warnings, "\nwarning: ") .. "\n", harness.read(c.log .. ".err"))
+		local log = harness.read(w.out)
+		assert.equal(#warnings, select(2, log:gsub("did not stop cleanly", "")))
+		assert.matches("jobs/2: stopped because of a reload", log, 1, true)
+		assert.not_matches("fail", n:get("/v1/topics/jobs/routes", 200).body)
+
+		proc.kill(w.pid, proc.SIGTERM)
+		assert.equal(0, (proc.wait(w.pid, 20000)))
+		log = harness.read(w.out)
+		assert.matches("jobs/5: stopped with SIGKILL because the worker is leaving", log, 1, true)
+		assert.equal(2 * #warnings, select(2, log:gsub("did not stop cleanly", "")))
+	end)
+
 	harness.case("keeps the cluster healthy while a command finishes its job and starts again", OPTIONS, function(c)
 		local n = set_up(c, 20, { partitions = 1 })
 		local w = start(c, "a", [[trap 'echo stopping >>"$0"; until [ -e "$0.done" ]; do sleep 0.05; done; exit' TERM

@@ -9,6 +9,7 @@ local conditions = require "veena.conditions"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
+local topic_kinds = require "veena.topic_kinds"
 
 local desired = {}
 
@@ -101,7 +102,7 @@ function desired.moved(c, call)
   end
   local role = a.owner_id == target and ""
     or (", and %s keeps its replica and leads (`veena leader` changes the leader)"):format(a.owner_id)
-  return { text = ("%s already has a replica of %s%s"):format(target, call.args[1], role), record = a }
+  return { text = ("%s already %s %s%s"):format(target, topic_kinds.of(a).holds, call.args[1], role), record = a }
 end
 
 ---@type desired.Check

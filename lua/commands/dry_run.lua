@@ -109,7 +109,7 @@ function change.asker(show_would)
     change.show_warnings(answer_body or {})
     output.answer(call, answer_body, answer, function()
       if dry then
-        show_would(answer_body, what)
+        show_would(answer_body, what, c, call)
       else
         show(answer_body, answer)
       end

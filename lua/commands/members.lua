@@ -13,6 +13,7 @@ local output = require "veena.output"
 local progress = require "veena.progress"
 local selector = require "veena.selector"
 local term = require "veena.term"
+local topic_kinds = require "veena.topic_kinds"
 
 local MEMBERS = "/v1/cluster/members"
 local DRY_RUN = changes.DRY_RUN
@@ -132,10 +133,12 @@ local function show_one(m)
   show_blocked(m)
 end
 
-local ask = changes.asker(function(body, what)
+local ask = changes.asker(function(body, what, c, call)
   changes.show_would(body, what)
   if body.would and (body.replicas or 0) > 0 then
-    print(("  %d replicas to move%s"):format(body.replicas, body.bytes > 0 and ", " .. format_bytes(body.bytes) or ""))
+    local kind = topic_kinds.of(topic_kinds.peek(c, path_of(call.args[1])))
+    local size = body.bytes > 0 and ", " .. format_bytes(body.bytes) or ""
+    print(("  %d %s to move%s"):format(body.replicas, kind.replicas, size))
   end
 end)
 

@@ -10,6 +10,7 @@ local output = require "veena.output"
 local rollback = require "veena.commands.policy_rollback"
 local stored = require "veena.policy.stored"
 local sync = require "veena.commands.policy_sync"
+local topic_kinds = require "veena.topic_kinds"
 local trial = require "veena.commands.policy_try"
 
 local POLICIES = "/v1/policies"
@@ -119,9 +120,19 @@ local function describe_wait(wait)
   return "waiting: " .. wait.reason
 end
 
+---The goal that evens out the counts is named `replicas`, which a shard does not have.
+---@type fun(change: { message: string }?, kind: veena.TopicKind): string?
+local function describe_last_change(change, kind)
+  if change and kind.is_stateless then
+    return (change.message:gsub(" for: replicas$", " to even out the numbers of shards"))
+  end
+  return change and change.message
+end
+
 -- Partitions of which the same is said are said once: a topic has many, and few stories.
-local function show_why(topic)
+local function show_why(c, topic)
   return function(body)
+    local kind = topic_kinds.read(c, topic)
     local stories, by_text = {}, {}
     for _, p in ipairs(body.partitions) do
       -- The server names only a member that blocks. What keeps a rule broken is in the rebalance's reason.
@@ -130,8 +141,12 @@ local function show_why(topic)
         { "state", p.state }, { "condition", p.condition and p.condition.state }, { "since", when(p.since) },
         { "why", p.reason ~= "" and p.reason or p.code },
         { "blocked by", p.blocked_by and describe_blocker(p.blocked_by, p.blocker_condition) or hint },
-        { "next", p.next }, { "cause", p.last_change and p.last_change.message },
+        { "next", p.next }, { "cause", describe_last_change(p.last_change, kind) },
       }
+      if kind.is_stateless and p.condition then -- The condition is the state that the other views show.
+        table.remove(facts, 1)
+        facts[1] = { "state", p.condition.state }
+      end
       if p.records_lost_on and p.code ~= "records_lost" then
         facts[#facts + 1] = { "loss", ("the only complete replica, on %s, has lost records"):format(p.records_lost_on) }
       end
@@ -156,7 +171,7 @@ local function show_why(topic)
       if i > 1 then
         print()
       end
-      table.insert(story.facts, 1, { "partition", topic .. "/" .. ranges(story.partitions) })
+      table.insert(story.facts, 1, { kind.partition, topic .. "/" .. ranges(story.partitions) })
       output.facts(story.facts)
     end
   end
@@ -186,7 +201,7 @@ return function(verb)
     run = function(c, call)
       local topic, partition = changes.split_partition(call.args[1])
       get(c, call, "/v1/why/topics/" .. http.escape(topic) .. (partition and "/partitions/" .. partition or ""),
-        show_why(topic))
+        show_why(c, topic))
     end,
   }
 

@@ -1,8 +1,10 @@
 -- `veena route`: show the shard of a key, with its owner and address.
 
 local client = require "veena.client"
+local conditions = require "veena.conditions"
 local json = require "veena.json"
 local output = require "veena.output"
+local topic_kinds = require "veena.topic_kinds"
 
 local POLYNOMIAL = 0xedb88320 -- of zlib's CRC-32, which the Go and Python clients use too
 
@@ -28,9 +30,16 @@ local function state_of(route)
   return route.fault or "offline"
 end
 
-local function show(route)
-  local titles = { "SHARD", output.is_for_terminal() and "WORKER" or "OWNER", "ADDRESS", "STATE" }
+local function show(c, route)
+  local titles = { "SHARD", "OWNER", "ADDRESS", "STATE" }
   local row = { route.topic .. "/" .. route.partition, route.leader, route.addr, state_of(route) }
+  local assignment = topic_kinds.peek(c, client.topic_path(route.topic, "partitions/" .. route.partition))
+  if assignment then
+    local kind = topic_kinds.of(assignment)
+    titles[1] = kind.partition:upper()
+    titles[2] = kind.leader:upper()
+    row[4] = conditions.of_partition(assignment).state
+  end
   if route.client_addr then
     table.insert(titles, "CLIENT ADDRESS")
     table.insert(row, route.client_addr)
@@ -48,6 +57,6 @@ return {
     local routes = c:call("GET", client.topic_path(topic, "routes")).routes
     local route = routes[crc32(key) % #routes + 1]
     route.topic = topic
-    output.answer(call, route, { method = "GET", body = json.encode(route) .. "\n" }, show)
+    output.answer(call, route, { method = "GET", body = json.encode(route) .. "\n" }, function() show(c, route) end)
   end,
 }

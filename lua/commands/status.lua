@@ -38,11 +38,24 @@ local function named(count, what, ids)
   return ("%d %s%s"):format(count, what, #ids > 0 and (" (%s)"):format(table.concat(ids, " ")) or "")
 end
 
+---The status leaves the workers out, and counts a member as alive until it is marked dead. A terminal shows the counts
+---of `veena health` instead.
+---@type fun(c: table, s: table): string
+local function count_live_members(c, s)
+  local health = output.is_for_terminal() and s.members.alive > 0 and client.try(c.exchange, c, "GET", "/v1/health")
+  local body = health and json.decode(health.body)
+  if type(body) == "table" and body.members then
+    return ("%d alive, %d down"):format(body.members.alive, body.members.down)
+  end
+  return ("%d alive"):format(s.members.alive)
+end
+
 -- `rows`: the members, if there is something to say of one.
 ---@param s table the body of GET /v1/status
 ---@param rows table[]
 ---@param down string[] the members that are down, whether or not they are marked dead
-local function status_facts(s, rows, down)
+---@param live string the count of the members that are alive
+local function status_facts(s, rows, down, live)
   local stopped = s.stopped and s.stopped ~= "" and s.stopped or nil
   local members = s.members
   local dead, draining = troubled(rows)
@@ -52,7 +65,7 @@ local function status_facts(s, rows, down)
     { "index", ("%d applied, %d committed"):format(s.applied_index, s.commit_index) },
     { "contact", s.contact_ms >= 0 and s.contact_ms .. " ms ago" or "none" },
     { "ready", output.yes_no(s.ready) }, { "caught up", output.yes_no(s.caught_up) },
-    { "members", ("%d alive, %s, %s"):format(members.alive, named(members.dead, "dead", dead),
+    { "members", ("%s, %s, %s"):format(live, named(members.dead, "dead", dead),
       named(members.draining, "draining", draining)) },
     { "voters", table.concat(s.voters or {}, " ") }, { "learners", table.concat(s.learners or {}, " ") },
     { "digest", s.digest and ("%s at %d"):format(s.digest.value, s.digest.index) }, { "up", output.age_s(s.uptime_s) },
@@ -155,7 +168,8 @@ return {
         add_alarms_of_leader(c, s)
       end
       local all_well = s.members.dead == 0 and s.members.draining == 0
-      output.facts(status_facts(s, all_well and {} or c:call("GET", "/v1/cluster/members").members, read_down(c, s)))
+      local rows = all_well and {} or c:call("GET", "/v1/cluster/members").members
+      output.facts(status_facts(s, rows, read_down(c, s), count_live_members(c, s)))
     end)
   end,
 }

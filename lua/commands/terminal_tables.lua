@@ -6,6 +6,7 @@ local conditions = require "veena.conditions"
 local fanout = require "veena.commands.children_and_schemas"
 local output = require "veena.output"
 local term = require "veena.term"
+local topic_kinds = require "veena.topic_kinds"
 
 local tables = {}
 
@@ -144,9 +145,10 @@ end
 
 ---@param a table an assignment
 function tables.leader(a)
+  local kind = topic_kinds.of(a)
   print_facts{
-    { a.stateless and "shard" or "partition", ("%s/%d"):format(a.topic, a.partition) }, { "state", partition_state(a) },
-    { a.stateless and "worker" or "leader", a.owner_id ~= "" and a.owner_id or "none" }, { "epoch", a.leader_epoch },
+    { kind.partition, ("%s/%d"):format(a.topic, a.partition) }, { "state", partition_state(a) },
+    { kind.leader, a.owner_id ~= "" and a.owner_id or "none" }, { "epoch", a.leader_epoch },
     { "replicas", not a.stateless and replicas_cell(a) }, { "cause", cause_of(a) },
   }
 end

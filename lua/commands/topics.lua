@@ -9,6 +9,7 @@ local guard = require "veena.commands.guard"
 local json = require "veena.json"
 local output = require "veena.output"
 local selector = require "veena.selector"
+local topic_kinds = require "veena.topic_kinds"
 
 local topic_path = client.topic_path
 
@@ -312,11 +313,12 @@ local delete = {
   example = "veena topics delete orders",
   run = function(c, call)
     local name = call.args[1]
+    local kind = topic_kinds.read(c, name)
     changes.remove(c, call, topic_path(name), {
-      confirm = changes.confirm, question = ("delete topic %q and all its data?"):format(name),
+      confirm = changes.confirm, question = kind.delete_question:format(name),
       what = "deleting topic " .. name, done = "deleted " .. name,
     })
-    if not (call.options["dry-run"] or call.global.json or call.is_function) then
+    if not (kind.is_stateless or call.options["dry-run"] or call.global.json or call.is_function) then
       io.stderr:write("if it stored data that you need, run `veena topics undelete ", output.clean(name),
         "` or `veena recovery hold` before the brokers delete it, by default in 10 minutes\n")
     end

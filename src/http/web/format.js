@@ -28,6 +28,9 @@ export function bytes(n) {
   return `${n.toFixed(unit ? 1 : 0)} ${units[unit]}`;
 }
 
+/** @param {number} [n] */
+export const cores = (n) => (n === undefined ? UNKNOWN : `${n.toFixed(2)} cores`);
+
 const TIME_UNITS = Object.entries({ d: 86400000, h: 3600000, m: 60000, s: 1000 });
 
 /** An exact duration, such as 36h. @param {number} ms */

@@ -5,7 +5,7 @@ import { use, useSiteTag } from "./api.js";
 import { recentDecisions } from "./decisions.js";
 import { actionButton } from "./dialog.js";
 import { h } from "./dom.js";
-import { ago, bytes, count, natural, percent, plural, UNKNOWN } from "./format.js";
+import { ago, bytes, cores, count, natural, percent, plural, UNKNOWN } from "./format.js";
 import { drainProgress } from "./moves.js";
 import { partitionList } from "./partitions.js";
 import { currentQuery, href, hrefWith } from "./route.js";
@@ -67,16 +67,38 @@ function diskBar(stats) {
  * @param {Api.Member[]} members @param {Map<string, Api.Stats | undefined>} load
  * @returns {import("./widgets.js").Column<Api.Member>[]}
  */
-function memberColumns(members, load) {
+function storageColumns(members, load) {
   const most = Math.max(...members.map((m) => m.replicas));
   return [
-    { title: "Member", sort: (m) => m.id, cell: (m) => inline(memberLink(m.id), m.kind !== "broker" && muted(m.kind)) },
-    { title: "Status", sort: rank, cell: statusBadges },
     { title: "Leaders", style: "number wide", sort: (m) => m.owned_partitions, cell: (m) => count(m.owned_partitions) },
     { title: "Replicas", sort: (m) => m.replicas, cell: (m) => bar(m.replicas, most) },
     { title: "Data", style: "number wide", sort: (m) => load.get(m.id)?.bytes,
       cell: (m) => reported(load.get(m.id), bytes(load.get(m.id)?.bytes)) },
     { title: "Disk", style: "wide", sort: (m) => diskUse(load.get(m.id)), cell: (m) => diskBar(load.get(m.id)) },
+  ];
+}
+
+/** @type {typeof storageColumns} */
+function shardColumns(workers, load) {
+  const most = Math.max(...workers.map((m) => m.owned_partitions));
+  return [
+    { title: "Shards", sort: (m) => m.owned_partitions, cell: (m) => bar(m.owned_partitions, most) },
+    { title: "CPU", style: "number wide", sort: (m) => load.get(m.id)?.cpu,
+      cell: (m) => reported(load.get(m.id), cores(load.get(m.id)?.cpu)) },
+    { title: "Memory", style: "number wide", sort: (m) => load.get(m.id)?.memory,
+      cell: (m) => reported(load.get(m.id), bytes(load.get(m.id)?.memory)) },
+  ];
+}
+
+/** @param {Api.Member} m */
+const isWorker = (m) => m.kind === "worker";
+
+/** The members are either all workers, or none. @type {typeof storageColumns} */
+function memberColumns(members, load) {
+  return [
+    { title: "Member", sort: (m) => m.id, cell: (m) => inline(memberLink(m.id), m.kind !== "broker" && muted(m.kind)) },
+    { title: "Status", sort: rank, cell: statusBadges },
+    ...members.some(isWorker) ? shardColumns(members, load) : storageColumns(members, load),
     { title: "Heartbeat", style: "number wide", sort: (m) => m.heartbeat_age_seconds,
       cell: (m) => ago(m.heartbeat_age_seconds * 1000) },
   ];
@@ -101,7 +123,13 @@ function groupMembers(members, tag) {
 /** @param {Api.Member[]} members @param {string} tag */
 function groupCards(members, tag) {
   const groups = groupMembers(members, tag);
-  const columns = memberColumns(members, useLoad().byMember);
+  const load = useLoad().byMember;
+  /** @param {Api.Member[]} rows @param {boolean} ofWorkers @param {number} most */
+  function kindTable(rows, ofWorkers, most) {
+    const columns = memberColumns(members.filter((m) => isWorker(m) === ofWorkers), load);
+    const shown = rows.filter((m) => isWorker(m) === ofWorkers);
+    return shown.length > 0 && table(sortRows(columns, shown).slice(0, most), columns);
+  }
   const total = groups.reduce((sum, [, rows]) => sum + rows.length, 0);
   const showAll = currentQuery().only || total <= ROWS_SHOWN;
   const limit = showAll ? total : Math.max(GROUP_ROWS_MIN, Math.floor(ROWS_SHOWN / groups.length));
@@ -109,7 +137,8 @@ function groupCards(members, tag) {
   return h("div", { class: "members" }, groups.map(([name, rows]) => {
     const down = rows.filter(isDown).length;
     return card(name ? `${tag} ${name}` : tag === UNGROUPED ? "All members" : `No ${tag}`, [
-      table(sortRows(columns, rows).slice(0, limit), columns),
+      kindTable(rows, false, limit),
+      kindTable(rows, true, limit),
       rows.length > limit &&
         h("p", { class: "pager" }, link(hrefWith({ only: `${tag}=${name}` }), `Show all ${count(rows.length)}`)),
     ], inline(down > 0 && badge("bad", `${count(down)} down`), muted(plural(rows.length, "member")),
@@ -142,7 +171,16 @@ function memberDetails(m) {
   const load = useLoad();
   const { topic } = currentQuery();
   const stats = load.byMember.get(m.id);
-  const custom = Object.entries(stats ?? {}).filter(([name]) => !["bytes", "capacity", "age_s"].includes(name));
+  const shown = isWorker(m) ? ["cpu", "memory", "age_s"] : ["bytes", "capacity", "age_s"];
+  const custom = Object.entries(stats ?? {}).filter(([name]) => !shown.includes(name));
+  const shardFacts = {
+    Shards: count(m.owned_partitions), CPU: reported(stats, cores(stats?.cpu)),
+    Memory: reported(stats, bytes(stats?.memory)),
+  };
+  const storageFacts = {
+    Leaders: count(m.owned_partitions), Replicas: count(m.replicas),
+    Data: reported(stats, bytes(stats?.bytes)), Disk: reported(stats, diskBar(stats)),
+  };
   return [
     h("div", {}, load.warning, m.maintenance && notice("info", describeGrant(m.maintenance))),
     m.draining && card("Drain", [h("div", { class: "form drain" }, drainProgress(m)),
@@ -152,12 +190,11 @@ function memberDetails(m) {
       Heartbeat: ago(m.heartbeat_age_seconds * 1000), "Not ready": m.unready_reason,
       Cause: m.condition?.cause, "Recent failures": m.failures ? count(m.failures) : undefined,
       "Last failure": m.last_failure,
-      Leaders: count(m.owned_partitions), Replicas: count(m.replicas),
-      Data: reported(stats, bytes(stats?.bytes)), Disk: reported(stats, diskBar(stats)),
+      ...isWorker(m) ? shardFacts : storageFacts,
       Tags: pairs(m.tags), Labels: pairs(m.labels),
       Load: custom.length > 0 && reported(stats, pairs(Object.fromEntries(custom))),
     })),
-    card(m.kind === "worker" ? "Shards" : "Replicas", partitionList({ member: m.id, prefix: topic }),
+    card(isWorker(m) ? "Shards" : "Replicas", partitionList({ member: m.id, prefix: topic }),
       topic && link(hrefWith({ topic: null, after: null }), `Only topics that start with ${topic}; show all`)),
     recentDecisions({ member: m.id }),
   ];

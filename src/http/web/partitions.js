@@ -41,13 +41,26 @@ function replicaBadge(replica) {
 /** @param {Api.Assignment} a */
 const stateBadges = (a) => inline(conditionBadge(a.condition), a.pinned && badge("plain", "pinned"));
 
-/** @returns {import("./widgets.js").Column<Api.Assignment>[]} */
-export const partitionColumns = () => [
-  { title: "Partition", style: "name", cell: partitionLink },
-  { title: "State", cell: stateBadges },
-  { title: "Leader", cell: (a) => memberLink(a.owner_id) },
-  { title: "Replicas", style: "wide", cell: (a) => inline(replicasOf(a).map(replicaBadge)) },
-];
+/** @param {Api.Assignment[]} rows */
+export const areShards = (rows) => rows.length > 0 && rows.every((a) => a.stateless);
+
+/** @param {Api.Assignment[]} rows @returns {import("./widgets.js").Column<Api.Assignment>[]} */
+export function partitionColumns(rows) {
+  if (areShards(rows)) {
+    return [
+      { title: "Shard", style: "name", cell: partitionLink },
+      { title: "State", cell: stateBadges },
+      { title: "Worker", cell: (a) => memberLink(a.owner_id) },
+    ];
+  }
+  return [
+    { title: "Partition", style: "name", cell: partitionLink },
+    { title: "State", cell: stateBadges },
+    { title: "Leader", cell: (a) => memberLink(a.owner_id) },
+    { title: "Replicas", style: "wide",
+      cell: (a) => (a.stateless ? muted("stateless") : inline(replicasOf(a).map(replicaBadge))) },
+  ];
+}
 
 /** @param {Query} filter */
 export function partitionList(filter) {
@@ -55,7 +68,7 @@ export function partitionList(filter) {
   const page = usePage(["assignments"], { ...filter, page_token: currentQuery().after });
   return loaded(page, "the partitions", ({ rows, next }) => [
     table(rows, [
-      ...partitionColumns(),
+      ...partitionColumns(rows),
       { title: "Why", style: "wide", cell: (a) => link(href(["topics", a.topic, a.partition]), "Explain") },
     ], next ? "No matching partitions on this page" : "No matching partitions"),
     pager(next),
@@ -84,15 +97,22 @@ export function reasonOf(why) {
   return isPast ? [muted("at its last change: "), ...prose(why.reason)] : prose(why.reason);
 }
 
-/** @param {{partitions: Api.Why[]}} response */
-const explanation = ({ partitions: [why] }) => h("div", { class: "stacked" }, facts({
+/**
+ * The goal that evens out the counts is named `replicas`, which a shard does not have.
+ * @param {Api.Assignment} a @param {string} [message]
+ */
+const lastChange = (a, message) =>
+  (a.stateless ? message?.replace(/ for: replicas$/, " to even out the numbers of shards") : message);
+
+/** @param {Api.Assignment} a @param {Api.Why} why */
+const explanation = (a, why) => h("div", { class: "stacked" }, facts({
   Reason: reasonOf(why) ?? muted("The current leader has recorded no decision for this partition"),
   "Waiting for": why.blocked_by && inline(memberLink(why.blocked_by.member), conditionBadge(why.blocker_condition)),
   "Waiting move": why.waiting_move
     && inline(why.waiting_move.cause && badge("info", words(why.waiting_move.cause)), why.waiting_move.reason),
   Next: prose(why.next),
   Since: time(why.since),
-  "Last change": why.last_change?.message,
+  "Last change": lastChange(a, why.last_change?.message),
   Breaks: why.violations?.map((v) => `${v.goal}: ${v.message}`).join("; "),
   Decision: why.decision_id && link(href(["decisions", why.decision_id]), why.decision_id),
 }));
@@ -107,23 +127,35 @@ const hasUsefulLogEnd = ({ id, in_sync: inSync, leo }) => !inSync && leo !== und
 const LOG_END = { title: "Last reported log end", style: "number", cell: (r) => count(hasUsefulLogEnd(r) ? r.leo : null) };
 
 /** @param {Api.Assignment} a */
+const replicasCard = (a) => card("Replicas", table(replicasOf(a), [
+  { title: "Member", cell: (r) => memberLink(r.id) },
+  { title: "Role", cell: (r) => (r.id === a.owner_id ? "leader" : r.coming ? "move target" : "follower") },
+  { title: "State", cell: (r) => badge(...replicaState(r)) },
+  ...replicasOf(a).some(hasUsefulLogEnd) ? [LOG_END] : [],
+]), a.replicas && muted(`Leader epoch ${a.leader_epoch ?? UNKNOWN}`));
+
+/** @param {Api.Assignment} a */
+const workerCard = (a) =>
+  card(null, facts({ Worker: memberLink(a.owner_id), "Moving to": a.target_id && memberLink(a.target_id) }));
+
+/** @param {Api.Assignment} a */
 function partitionDetails(a) {
+  /** @type {import("./api.js").Resource<{partitions: Api.Why[]}>} */
   const why = use(["why", "topics", a.topic, "partitions", a.partition], {}, { leader: "required" });
   return [
-    card("Why", loaded(why, "the reason", explanation, TOPIC_GRANT), stateBadges(a)),
-    card("Replicas", table(replicasOf(a), [
-      { title: "Member", cell: (r) => memberLink(r.id) },
-      { title: "Role", cell: (r) => (r.id === a.owner_id ? "leader" : r.coming ? "move target" : "follower") },
-      { title: "State", cell: (r) => badge(...replicaState(r)) },
-      ...replicasOf(a).some(hasUsefulLogEnd) ? [LOG_END] : [],
-    ]), a.replicas && muted(`Leader epoch ${a.leader_epoch ?? UNKNOWN}`)),
+    card("Why", loaded(why, "the reason", ({ partitions }) => explanation(a, partitions[0]), TOPIC_GRANT),
+      stateBadges(a)),
+    a.stateless ? workerCard(a) : replicasCard(a),
     recentDecisions({ topic: a.topic, partition: a.partition }),
   ];
 }
 
 /** @param {string} topic @param {string} partition */
-export const partitionView = (topic, partition) => [
-  heading([muted("Partition "), topicLink(topic), `/${partition}`]),
-  loaded(use(["topics", topic, "partitions", partition], {}, { leader: "preferred" }), "this topic", partitionDetails,
-    TOPIC_GRANT),
-];
+export function partitionView(topic, partition) {
+  /** @type {import("./api.js").Resource<Api.Assignment>} */
+  const assignment = use(["topics", topic, "partitions", partition], {}, { leader: "preferred" });
+  return [
+    heading([muted(assignment.data?.stateless ? "Shard " : "Partition "), topicLink(topic), `/${partition}`]),
+    loaded(assignment, "this topic", partitionDetails, TOPIC_GRANT),
+  ];
+}

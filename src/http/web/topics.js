@@ -2,8 +2,8 @@
 
 import { PAGE_SIZE, use, useHealth, usePage } from "./api.js";
 import { recentDecisions } from "./decisions.js";
-import { bytes, count, duration, UNKNOWN } from "./format.js";
-import { partitionColumns, reasonOf, TOPIC_GRANT } from "./partitions.js";
+import { bytes, cores, count, duration, UNKNOWN } from "./format.js";
+import { areShards, partitionColumns, reasonOf, TOPIC_GRANT } from "./partitions.js";
 import { currentQuery, href } from "./route.js";
 import {
   badge, card, facts, failure, heading, inline, link, loaded, muted, pager, pairs, reported, searchBox, table,
@@ -69,12 +69,35 @@ export function topicsView() {
 }
 
 /** @param {Api.Topic} t */
-const topicFacts = (t) => facts({
-  Health: healthBadges(t), Partitions: count(t.partitions), Replicas: t.stateless ? "none (stateless)" : t.replicas ?? 1,
+const storageFacts = (t) => ({
+  Partitions: count(t.partitions), Replicas: t.replicas ?? 1,
   "Minimum in sync": `${t.min_in_sync ?? 1}${t.min_in_sync_wanted ? ` (${t.min_in_sync_wanted} wanted)` : ""}`,
-  Retention: retention(t), "Owning user": t.owner, Id: t.id, Labels: pairs(t.labels),
+  Retention: retention(t),
+});
+
+/** @param {Api.Topic} t */
+const topicFacts = (t) => facts({
+  Health: healthBadges(t), ...t.stateless ? { Shards: count(t.partitions), Stateless: "yes" } : storageFacts(t),
+  "Owning user": t.owner, Id: t.id, Labels: pairs(t.labels),
   Parent: t.parent && topicLink(t.parent), Children: Boolean(t.children?.length) && inline(t.children?.map(topicLink)),
 });
+
+/**
+ * @param {string} name @param {Api.Assignment[]} rows @param {(a: Api.Assignment) => Api.Stats | undefined} statsOf
+ * @returns {import("./widgets.js").Column<Api.Assignment>[]}
+ */
+function loadColumns(name, rows, statsOf) {
+  if (!areShards(rows)) {
+    return [{ title: "Size", style: "number wide", cell: (a) => reported(statsOf(a), bytes(statsOf(a)?.bytes)) }];
+  }
+  /** @type {import("./api.js").Resource<{routes: {addr: string}[]}>} */
+  const routes = use(["topics", name, "routes"]);
+  return [
+    { title: "Address", style: "wide", cell: (a) => routes.data?.routes[a.partition]?.addr || UNKNOWN },
+    { title: "CPU", style: "number wide", cell: (a) => reported(statsOf(a), cores(statsOf(a)?.cpu)) },
+    { title: "Memory", style: "number wide", cell: (a) => reported(statsOf(a), bytes(statsOf(a)?.memory)) },
+  ];
+}
 
 /** @param {string} name @param {Api.Assignment[]} rows @param {{first: number, limit: number}} range */
 function topicDetails(name, rows, range) {
@@ -91,11 +114,11 @@ function topicDetails(name, rows, range) {
   const next = range.first + range.limit;
   return [
     card(null, loaded(list, "the topic's settings", () => topic && topicFacts(topic))),
-    card("Partitions", [
+    card(areShards(rows) ? "Shards" : "Partitions", [
       failure(why.error ? why : load, "sizes and reasons", TOPIC_GRANT),
       table(rows, [
-        ...partitionColumns(),
-        { title: "Size", style: "number wide", cell: (a) => reported(statsOf(a), bytes(statsOf(a)?.bytes)) },
+        ...partitionColumns(rows),
+        ...loadColumns(name, rows, statsOf),
         { title: "Why", style: "text wide",
           cell: (a) => reasonOf(why.data?.partitions[a.partition - range.first]) ?? UNKNOWN },
       ], "No partitions on this page"),

@@ -70,7 +70,7 @@ declare namespace Api {
   interface Replica { id: string; in_sync: boolean; coming?: boolean; replaces?: string; leo?: number }
   interface Assignment {
     topic: string; partition: number; state: string; owner_id: string; target_id?: string; pinned?: boolean;
-    leader_epoch?: number; replicas?: Replica[]; condition?: Condition;
+    leader_epoch?: number; replicas?: Replica[]; condition?: Condition; stateless?: boolean;
   }
   interface Why {
     partition: number; code: string; reason: string; next: string; since?: number; decision_id?: string;

@@ -9,7 +9,7 @@ local conditions = require "veena.conditions"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
-local topic_kinds = require "veena.topic_kinds"
+local topic_kinds = require "veena.commands.topic_kinds"
 
 local desired = {}
 

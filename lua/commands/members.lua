@@ -13,7 +13,7 @@ local output = require "veena.output"
 local progress = require "veena.progress"
 local selector = require "veena.selector"
 local term = require "veena.term"
-local topic_kinds = require "veena.topic_kinds"
+local topic_kinds = require "veena.commands.topic_kinds"
 
 local MEMBERS = "/v1/cluster/members"
 local DRY_RUN = changes.DRY_RUN

@@ -10,7 +10,7 @@ local output = require "veena.output"
 local rollback = require "veena.commands.policy_rollback"
 local stored = require "veena.policy.stored"
 local sync = require "veena.commands.policy_sync"
-local topic_kinds = require "veena.topic_kinds"
+local topic_kinds = require "veena.commands.topic_kinds"
 local trial = require "veena.commands.policy_try"
 
 local POLICIES = "/v1/policies"

@@ -4,7 +4,7 @@ local client = require "veena.client"
 local conditions = require "veena.conditions"
 local json = require "veena.json"
 local output = require "veena.output"
-local topic_kinds = require "veena.topic_kinds"
+local topic_kinds = require "veena.commands.topic_kinds"
 
 local POLYNOMIAL = 0xedb88320 -- of zlib's CRC-32, which the Go and Python clients use too
 

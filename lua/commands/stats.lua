@@ -3,7 +3,7 @@
 local client = require "veena.client"
 local format_bytes = require "veena.format_bytes"
 local output = require "veena.output"
-local topic_kinds = require "veena.topic_kinds"
+local topic_kinds = require "veena.commands.topic_kinds"
 
 local STORED_COLUMNS = { bytes = true, capacity = true, age_s = true }
 local SHARD_COLUMNS = { cpu = true, memory = true, age_s = true }

@@ -6,7 +6,7 @@ local conditions = require "veena.conditions"
 local fanout = require "veena.commands.children_and_schemas"
 local output = require "veena.output"
 local term = require "veena.term"
-local topic_kinds = require "veena.topic_kinds"
+local topic_kinds = require "veena.commands.topic_kinds"
 
 local tables = {}
 

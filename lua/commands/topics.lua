@@ -9,7 +9,7 @@ local guard = require "veena.commands.guard"
 local json = require "veena.json"
 local output = require "veena.output"
 local selector = require "veena.selector"
-local topic_kinds = require "veena.topic_kinds"
+local topic_kinds = require "veena.commands.topic_kinds"
 
 local topic_path = client.topic_path
 

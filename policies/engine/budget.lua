@@ -22,6 +22,7 @@ local PASS_LIMIT <const> = 32000000 -- After this, the remaining goals wait for 
 local REFUND_LIMIT <const> = 8e6
 
 budget.ALLOWANCE = ALLOWANCE
+budget.MOVES_MAX = 500 -- One allowance is not enough to plan more, so no step lists more candidates at once.
 budget.CALL_WORK = 200 -- for a call of a rule, besides the instructions that the sandbox counts
 -- An ordered search stops here, and leaves the second half of its allowance to a random one.
 budget.RESERVE = ALLOWANCE / 2

@@ -17,7 +17,6 @@ local survey = require "engine.survey"
 local constraints = {}
 
 local CAUSES = causes.BY_NAME
-local LACKING = 500 -- partitions of raised topics to take in order of their replicas, before a random sample
 
 ---@alias engine.NeedSource fun(plan: engine.Plan, queue: engine.Queue, scope: engine.RepairScope?)
 
@@ -28,7 +27,7 @@ local function each_raised(plan, queue, visit)
   local has_raised = false
   for a in plan.cluster:lacking(#plan.members) do
     seen = seen + 1
-    if seen > LACKING or budget.is_half_spent(plan.budget) or not needs.wants_more(plan, queue) then
+    if seen > budget.MOVES_MAX or budget.is_half_spent(plan.budget) or not needs.wants_more(plan, queue) then
       break
     elseif a.raised then
       has_raised = true
@@ -37,7 +36,7 @@ local function each_raised(plan, queue, visit)
       end
     end
   end
-  if (seen > LACKING or has_raised) and needs.wants_more(plan, queue) then
+  if (seen > budget.MOVES_MAX or has_raised) and needs.wants_more(plan, queue) then
     needs.each_listed(plan, queue, survey.read(plan).lacking, visit)
   end
 end

@@ -12,8 +12,6 @@ local urgency = {}
 ---@field urgencies number[] one for each rule
 ---@field position integer in the list
 
-local LIST_MAX = 500
-
 ---The first rule that tells two needs apart decides.
 ---@type fun(a: engine.RankedNeed, b: engine.RankedNeed): boolean
 local function is_more_urgent(a, b)
@@ -43,7 +41,7 @@ function urgency.sort(plan, list)
         table.insert(ranked, { p = p, urgencies = urgencies, position = #ranked })
       end
     end
-    return #ranked == LIST_MAX or budget.is_half_spent(plan.budget)
+    return #ranked == budget.MOVES_MAX or budget.is_half_spent(plan.budget)
   end)
   table.sort(ranked, is_more_urgent)
   budget.charge(plan.budget, 400 * #ranked)

@@ -43,7 +43,6 @@ local EXAMINED = 8000 -- partitions in one run, times the checks on each
 local KEPT = 1000     -- partitions that may stay in memory afterwards
 local SKIP_COST = 2   -- An item to which no goal applies counts as this many partitions.
 local FOUND_PER_SLOT = 2
-local FOUND_MAX = 500 -- The work of one step is not enough for more moves.
 local FOUND_SPARE = 32
 
 -- ---- the checks ----
@@ -138,7 +137,7 @@ end
 ---Returns true if the findings can fill the free slots, even if some of them have no target.
 ---@type fun(plan: engine.Plan, count: integer): boolean
 function worklist.is_plenty(plan, count)
-  return not plan.is_audit and count >= math.min(FOUND_PER_SLOT * plan.slots.moves, FOUND_MAX) + FOUND_SPARE
+  return not plan.is_audit and count >= math.min(FOUND_PER_SLOT * plan.slots.moves, budget.MOVES_MAX) + FOUND_SPARE
 end
 
 ---Returns what an item that has taken a shortcut counts against the run's limit. Its low `effort` lets a run go much

@@ -203,6 +203,7 @@ function desired.trim_topic_change(c, name, change)
     return nil
   end
   change.partitions = nil
+  change.without_pause = nil
   local holds, defaults = has_labels(t, change.labels) and not t.min_in_sync_wanted, {}
   for _, option in ipairs(require "veena.topic_options") do
     defaults[option.name] = option.default

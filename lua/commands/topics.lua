@@ -49,6 +49,9 @@ local ALTER_FIELDS = { table.unpack(TOPIC_FIELDS) }
 table.insert(ALTER_FIELDS, {
   name = "schema-base-version", kind = "integer", help = "Fail unless this is the latest schema version",
 })
+table.insert(ALTER_FIELDS, 2, {
+  name = "without-pause", kind = "flag", help = "Add shards while the old ones run; a key can then have two owners",
+})
 local ALTER_OPTIONS = {
   SCHEMA_OPTION, { name = "labels", kind = "list", help = "K=V sets, K removes; or a JSON object; repeatable" },
   table.unpack(ALTER_FIELDS),

@@ -150,6 +150,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_WORKER_STATUS] = fsm_worker_status,
 	[CMD_WORKER_SPARE] = fsm_worker_spare,
 	[CMD_WORKERS_TIMEOUT] = fsm_workers_timeout,
+	[CMD_SHARDS_PAUSE] = fsm_shards_pause,
 	[CMD_FENCES_END] = fsm_fences_end,
 	[CMD_LEADER_CONFIRM] = fsm_leader_confirm,
 	[CMD_RECOVERY_REPLICAS] = fsm_recovery_replicas,

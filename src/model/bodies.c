@@ -29,6 +29,7 @@ const struct record_type topic_create_type = RECORD_TYPE("topic create", topic_c
 
 static const struct field topic_alter_fields[] = {
 	FIELD(OPT_I64, topic_alter, partitions, "partitions", 0),
+	FIELD(BOOL, topic_alter, without_pause, "without_pause", OPTIONAL),
 	FIELD(OPT_I64, topic_alter, retention_ms, "retention_ms", NULLABLE),
 	FIELD(OPT_I64, topic_alter, max_in_flight_per_partition, "max_in_flight_per_partition", NULLABLE),
 	FIELD(OPT_I64, topic_alter, max_acked_ahead_per_partition, "max_acked_ahead_per_partition", NULLABLE),

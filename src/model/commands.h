@@ -165,7 +165,8 @@
 	X(POLICY_PUSH_7, 165, "policy push with rebalance rules", cmd_policy_push, cmd_policy_push_7_type)             \
 	X(MIGRATE_8, 166, "migrate to format 8", cmd_migrate, cmd_migrate_type)                                        \
 	X(POLICY_PUSH_8, 167, "policy push", cmd_policy_push, cmd_policy_push_8_type)                                  \
-	X(SETTING_8, 168, "setting of format 8", cmd_setting, cmd_setting_type)
+	X(SETTING_8, 168, "setting of format 8", cmd_setting, cmd_setting_type)                                        \
+	X(SHARDS_PAUSE, 169, "pause shards", cmd_shards_pause, cmd_shards_pause_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -174,7 +175,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 168 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 169 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

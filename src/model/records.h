@@ -263,6 +263,7 @@ struct topic_create {
 
 struct topic_alter {
 	struct opt_i64 partitions;
+	bool without_pause; /* Shards are added while the old ones still run. */
 	struct opt_i64 retention_ms;
 	struct opt_i64 max_in_flight_per_partition;
 	struct opt_i64 max_acked_ahead_per_partition;

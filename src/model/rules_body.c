@@ -154,6 +154,8 @@ int rules_check_topic_alter(const struct topic_alter *b, struct record_fault *f,
 		return rc;
 	if (b->schema_base_version.set && b->schema.len == 0)
 		return rules_refuse(f, e, "schema_base_version", "needs a schema");
+	if (b->without_pause && !more_partitions)
+		return rules_refuse(f, e, "without_pause", "needs partitions, because it applies to one growth only");
 	return 0;
 }
 

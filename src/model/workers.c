@@ -21,6 +21,13 @@ static const struct field stateless_fields[] = {
 const struct record_type cmd_topic_stateless_type =
     RECORD_TYPE("stateless topic", cmd_topic_stateless, stateless_fields);
 
+static const struct field pause_fields[] = {
+	FIELD(STR, cmd_shards_pause, topic, "topic", 0),
+	FIELD(STR, cmd_shards_pause, expect_id, "expect_id", 0),
+	FIELD(U32, cmd_shards_pause, old_count, "old_count", 0),
+};
+const struct record_type cmd_shards_pause_type = RECORD_TYPE("pause of shards", cmd_shards_pause, pause_fields);
+
 static const struct field register_fields[] = {
 	FIELD(STR, cmd_worker_register, id, "id", 0),
 	FIELD(STR, cmd_worker_register, addr, "addr", FIELD_OMITEMPTY),

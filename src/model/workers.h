@@ -22,6 +22,13 @@ struct cmd_topic_stateless {
 	struct str topic, expect_id;
 };
 
+/* Stop all shards of a stateless topic before any starts again. It follows the command that adds shards, in the same
+ * entry. See fsm/workers/growth.h. */
+struct cmd_shards_pause {
+	struct str topic, expect_id;
+	uint32_t old_count;
+};
+
 struct cmd_worker_register {
 	struct str id, addr, session;
 	struct str_map tags;
@@ -89,7 +96,7 @@ struct cmd_fences_end {
 };
 
 extern const struct record_type cmd_topic_stateless_type, cmd_worker_register_type, shard_release_type;
-extern const struct record_type cmd_worker_report_type, cmd_fences_end_type;
+extern const struct record_type cmd_worker_report_type, cmd_fences_end_type, cmd_shards_pause_type;
 extern const struct record_type shard_status_type, cmd_worker_status_type, cmd_workers_timeout_type;
 
 #endif /* MODEL_WORKERS_H */

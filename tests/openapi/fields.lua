@@ -13,6 +13,8 @@ return function(limits)
 		["topic_create.partitions"] = range(0, limits.TOPIC_PARTITIONS_MAX,
 			"At least 3 unless replicas or stateless is given; 0 selects the default"),
 		["topic_alter.partitions"] = range(0, limits.TOPIC_PARTITIONS_MAX, "Can only grow; 0 leaves it unchanged"),
+		["topic_alter.without_pause"] = about("With `partitions`, add shards while the old ones still run. A key can then "
+			.. "have two owners. By default, a stateless topic pauses until all of its old shards have stopped."),
 		parent = name(limits.TOPIC_STORED_NAME_MAX),
 		child = name(limits.TOPIC_STORED_NAME_MAX),
 		retention_ms = range(0, nil, "At least one hour, or 0 to keep records forever"),

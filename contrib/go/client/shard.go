@@ -6,7 +6,7 @@ import "hash/crc32"
 // modulo count. The result never changes between releases. It panics if count is not positive.
 //
 // Growing a topic changes the shard of most keys. If the count doubles, each key of shard n stays there or goes to
-// shard n plus the old count. A fencing token orders the owners of one shard, so it does not protect a key that moves.
+// shard n plus the old count. A client may still have the old count, so a shard must refuse a key that is not its own.
 func ShardOf(key []byte, count int) int {
 	if count <= 0 {
 		panic("veena: ShardOf needs a positive shard count")

@@ -8,7 +8,7 @@ CREATE TABLE shards (
     PRIMARY KEY (topic, shard)
 );
 
--- A job keeps the shard that it was submitted to, so the topic can grow at any time.
+-- A job keeps the shard that it was submitted to, so the topic can grow at any time, even --without-pause.
 CREATE TABLE jobs (
     id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
     topic text NOT NULL,

@@ -1,5 +1,5 @@
--- Find out whether a change of a topic takes partitions out of service, or gives the keys of running shards a second
--- owner. The response has the same warnings, so the request is previewed only if there can be a question.
+-- Find out whether a change of a topic takes partitions out of service, or moves keys between running shards.
+-- The response has the same warnings, so the request is previewed only if there can be a question.
 
 local changes = require "veena.commands.dry_run"
 

@@ -4,6 +4,7 @@
 #include "base/fault.h"
 #include "fsm/members/steps.h"
 #include "fsm/serving/withheld.h"
+#include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
 
 const char *const fsm_fault_names[FSM_FAULT_COUNT] = {
@@ -83,6 +84,8 @@ static struct fsm_fault shard_fault(struct store_txn *txn, struct str topic, uin
 		return fault_of(FSM_FAULT_FAILED, run.error.len ? run.error : STR_LIT("the worker reported a failure"));
 	if (run.is_stalled)
 		return fault_of(FSM_FAULT_NOT_STARTED, STR_LIT("the shard has not started within move_stall_s"));
+	if (fsm_topic_is_growing(txn, topic) && !SIM_FAULT("growth-keeps-routes"))
+		return fault_of(FSM_FAULT_STARTING, STR_LIT("the topic has grown, and its old shards must stop first"));
 	return run.state == SHARD_STARTING ? fault_of(FSM_FAULT_STARTING, STR_LIT("the shard is starting")) : no_fault;
 }
 

@@ -7,6 +7,7 @@
 #include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/reports/load.h"
+#include "fsm/workers/growth.h"
 #include "fsm/workers/workers_internal.h"
 
 #define KIND STR_LIT("shard_run")
@@ -43,9 +44,16 @@ static int store_run(struct apply *a, struct str topic, uint32_t partition, cons
 {
 	uint8_t bytes[STORE_KEY_MAX];
 	const struct str key = key_held(bytes, KIND, topic, partition);
-	if (run->state == SHARD_RUNNING && !run->is_checking && !run->port && !run->confirmed_move)
+	if (run->state == SHARD_RUNNING && !run->is_checking && !run->is_planned && !run->port && !run->confirmed_move)
 		return fsm_del(a, STORE_X_STATE, key);
 	return worker_row_put(a, key, &run_type, run);
+}
+
+static bool is_start_planned(struct store_txn *txn, const struct place *before, struct str owner)
+{
+	if (before->owner.len == 0 && fsm_get_run(txn, before->topic, before->partition).is_planned)
+		return true;
+	return str_eq(owner, before->target) || fsm_topic_is_growing(txn, before->topic);
 }
 
 int run_begin(struct apply *a, const struct place *before, struct str owner)
@@ -56,8 +64,23 @@ int run_begin(struct apply *a, const struct place *before, struct str owner)
 	if (worker.reports_states)
 		run = (struct fsm_run){ .state = SHARD_STARTING,
 			                .started_ms = steady_time_of(a),
-			                .is_planned = str_eq(owner, before->target) };
+			                .is_planned = is_start_planned(a->txn, before, owner) };
 	return rc ? rc : store_run(a, before->topic, before->partition, &run);
+}
+
+int run_plan_start(struct apply *a, struct str topic, uint32_t partition)
+{
+	return store_run(a, topic, partition, &(struct fsm_run){ .is_planned = true });
+}
+
+int run_restart_timers(struct apply *a, struct str topic, uint32_t partition)
+{
+	struct fsm_run run = fsm_get_run(a->txn, topic, partition);
+	if (run.state == SHARD_STARTING)
+		run.started_ms = steady_time_of(a);
+	if (run.confirmed_move)
+		run.confirmed_ms = steady_time_of(a);
+	return store_run(a, topic, partition, &run);
 }
 
 int runs_forget_topic(struct apply *a, struct str topic)
@@ -148,7 +171,8 @@ static int next_overdue_start(struct store_txn *txn, uint64_t steady_ms, uint64_
 	int rc = fsm_runs_open(&it, txn, at->topic.p ? at : NULL);
 	while (rc == 0 && (rc = fsm_place_next(&it, at)) == 0) {
 		const struct fsm_run run = fsm_get_run(txn, at->topic, at->partition);
-		if (fsm_run_is_starting(&run) && steady_ms >= run.started_ms + stall_ms)
+		if (fsm_run_is_starting(&run) && steady_ms >= run.started_ms + stall_ms &&
+		    !fsm_topic_is_growing(txn, at->topic))
 			break;
 	}
 	fsm_place_close(&it);

@@ -18,7 +18,7 @@ struct fsm_run {
 	uint32_t port;
 	struct str error;          /* with SHARD_FAILED */
 	uint64_t started_ms;       /* With SHARD_STARTING, the steady time at which the start began. */
-	bool is_planned;           /* That start is the second half of a move, or part of a reload. */
+	bool is_planned;           /* That start is the second half of a move, or part of a reload or a growth. */
 	bool is_stalled;           /* It has taken longer than move_stall_s. */
 	bool is_checking;          /* With SHARD_RUNNING, it has not passed its first live check. */
 	raft_index confirmed_move; /* The target of this move has sent a heartbeat since it was chosen, */

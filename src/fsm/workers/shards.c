@@ -1,4 +1,4 @@
-/* Who owns a shard. Every change of its owner goes through pass_on.
+/* Who owns a shard. Every change of its owner or token goes through pass_on.
  *
  *   x_state   "shard_fault" \0 topic \0 u16be partition -> struct fsm_shard_fault as MessagePack */
 #include "base/fault.h"
@@ -6,6 +6,7 @@
 #include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/topics/topics_internal.h"
+#include "fsm/workers/growth.h"
 #include "fsm/workers/workers_internal.h"
 
 #define FAULTS STR_LIT("shard_fault")
@@ -137,7 +138,9 @@ static int pass_on(struct apply *a, const struct place *before, struct str succe
 	now.owner = successor;
 	now.target = STR_LIT("");
 	now.set.epoch = token - 1;
-	return rc ? rc : place_store(a, before, &now);
+	if (rc == 0)
+		rc = place_store(a, before, &now);
+	return rc ? rc : growth_on_new_token(a, before->topic, before->partition);
 }
 
 int shard_place(struct apply *a, const struct cmd_partition_place *c)
@@ -165,12 +168,23 @@ static int release(struct apply *a, const struct place *p, enum release_cause ca
 	return rc ? rc : pass_on(a, p, target.draining ? STR_LIT("") : p->target);
 }
 
+/* A shard that has stopped only because its topic grows stays on its worker, which may have its files and caches. */
+static bool stays_with_owner(struct store_txn *txn, const struct place *p)
+{
+	struct fsm_outdated_shard outdated;
+	struct fsm_worker owner;
+	return p->target.len == 0 && fsm_get_outdated_shard(txn, p->topic, p->partition, &outdated) == 0 &&
+	       fsm_get_worker(txn, p->owner, &owner) == 0 && !owner.is_leaving;
+}
+
 static int release_one(struct apply *a, struct str id, const struct shard_release *r)
 {
 	struct place p;
 	int rc = rule_stored_topic_name(r->topic) ? place_load(a, r->topic, r->partition, &p) : ERR_NOTFOUND;
 	if (rc || !str_eq(p.owner, id) || (fsm_log_epoch(&p.set) != r->token && !SIM_FAULT("release-ignores-token")))
 		return rc == ERR_NOTFOUND ? 0 : rc;
+	if (r->error.len == 0 && stays_with_owner(a->txn, &p))
+		return pass_on(a, &p, p.owner);
 	if (r->error.len > 0 && r->error.len <= FAULT_REASON_MAX)
 		rc = record_fault(a, &p, r->error);
 	return rc ? rc : release(a, &p, r->error.len > 0 ? RELEASE_FAILED : RELEASE_REPORTED);
@@ -235,6 +249,8 @@ int shards_on_topic_deleted(struct apply *a, struct str topic)
 		rc = runs_forget_topic(a, topic);
 	if (rc == 0)
 		rc = returns_forget_topic(a, topic);
+	if (rc == 0)
+		rc = growth_forget_topic(a, topic);
 	const struct str first = key_held(key, FAULTS, topic, 0);
 	return rc ? rc
 	          : recovery_delete_prefix(a, STORE_X_STATE, (struct str){ first.p, first.len - sizeof(uint16_t) });

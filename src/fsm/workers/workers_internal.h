@@ -9,7 +9,7 @@
 #define KEY_SHARD_TOKEN STR_LIT("shard_token") /* see recovery/tokens.c */
 
 fsm_command_fn fsm_worker_register, fsm_worker_report, fsm_fences_end;
-fsm_command_fn fsm_worker_status, fsm_worker_spare, fsm_workers_timeout;
+fsm_command_fn fsm_worker_status, fsm_worker_spare, fsm_workers_timeout, fsm_shards_pause;
 
 /* workers.c */
 
@@ -74,6 +74,10 @@ MUST_CHECK int returns_end_probe(struct apply *a, struct str id);          /* at
 
 /* The shard passes to `owner`, or to no worker if that is empty. */
 MUST_CHECK int run_begin(struct apply *a, const struct place *before, struct str owner);
+/* The first start of this shard, which has no owner yet, will count as planned. */
+MUST_CHECK int run_plan_start(struct apply *a, struct str topic, uint32_t partition);
+/* The shard's start and its handover begin only now, because its worker has not known of it. */
+MUST_CHECK int run_restart_timers(struct apply *a, struct str topic, uint32_t partition);
 MUST_CHECK int runs_forget_topic(struct apply *a, struct str topic);
 /* False also unless the worker owns the shard under the report's token. */
 bool run_is_changed_by(struct store_txn *txn, struct str worker, const struct shard_status *s);
@@ -84,6 +88,12 @@ MUST_CHECK int runs_mark_stalled(struct apply *a, uint64_t stall_ms);
 MUST_CHECK int run_next_unconfirmed(struct store_txn *txn, struct str target, raft_index arrived_index,
                                     struct fsm_place *at);
 MUST_CHECK int runs_confirm_handovers(struct apply *a, struct str target, raft_index arrived_index);
+
+/* growth.c */
+
+/* Call it once the shard's former token is gone. The topic resumes after its last outdated shard. */
+MUST_CHECK int growth_on_new_token(struct apply *a, struct str topic, uint32_t partition);
+MUST_CHECK int growth_forget_topic(struct apply *a, struct str topic);
 
 /* fences.c. An empty topic stands for all. */
 MUST_CHECK int fence_add(struct apply *a, struct str topic, uint64_t lease_ms);

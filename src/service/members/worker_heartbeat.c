@@ -3,6 +3,7 @@
 #include "base/fault.h"
 #include "fsm/formats.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
 #include "service/auth/logins.h"
 #include "service/members/heartbeat_wait.h"
@@ -182,7 +183,7 @@ static bool expects_successor(struct svc_task *t, struct store_txn *txn, struct 
 struct shard_topic {
 	struct fsm_topic stored;
 	struct topic_extra extra;
-	bool releases_all;
+	bool releases_all, is_growing;
 };
 
 /* A target may have died just before it was chosen, so the shard keeps running until the target has been heard. The
@@ -211,6 +212,7 @@ static int put_shard(struct svc_task *t, struct store_txn *txn, const struct fsm
 {
 	const struct heartbeat *h = t->data;
 	const bool is_leaving = h->body.leaving;
+	struct fsm_outdated_shard outdated = { 0 };
 	struct fsm_replicas set;
 	struct fsm_owner o;
 	int rc = 0;
@@ -220,6 +222,13 @@ static int put_shard(struct svc_task *t, struct store_txn *txn, const struct fsm
 		if (rc == 0)
 			rc = fsm_get_topic_extra(txn, at->topic, &t->arena, &topic->extra);
 		topic->releases_all = is_leaving && !expects_successor(t, txn, at->topic);
+		topic->is_growing = fsm_topic_is_growing(txn, at->topic);
+	}
+	/* Workers of every release start what is listed, so a growing topic lists only the shards that must stop. */
+	if (rc == 0 && topic->is_growing) {
+		rc = fsm_get_outdated_shard(txn, at->topic, at->partition, &outdated);
+		if (rc == ERR_NOTFOUND)
+			return 0;
 	}
 	if (rc == 0)
 		rc = fsm_get_replicas(txn, at->topic, at->partition, &set);
@@ -230,9 +239,10 @@ static int put_shard(struct svc_task *t, struct store_txn *txn, const struct fsm
 	json_field_str(w, "topic", at->topic);
 	json_field_str(w, "topic_id", fsm_topic_id(topic->stored.record));
 	json_field_u64(w, "partition", at->partition);
-	json_field_u64(w, "count", topic->stored.partition_count);
+	json_field_u64(w, "count", topic->is_growing ? outdated.count : topic->stored.partition_count);
 	json_field_u64(w, "token", fsm_log_epoch(&set));
-	json_field_bool(w, "release", topic->releases_all || must_release(txn, at, &o, is_leaving));
+	json_field_bool(w, "release",
+	                topic->is_growing || topic->releases_all || must_release(txn, at, &o, is_leaving));
 	json_field_bool(w, "write_without_lease", topic->extra.write_without_lease);
 	if (h->terms.accepts_states)
 		put_run(w, txn, at);

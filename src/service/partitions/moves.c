@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
 #include "service/members/copy_rate.h"
 #include "service/partitions/assignments.h"
@@ -22,13 +23,27 @@ struct fsm_move_status svc_move_status(struct svc *s, struct store_txn *txn, con
 	                           m);
 }
 
+static uint64_t seconds_if_stuck(struct svc *s, uint64_t age_ms)
+{
+	const uint64_t age_s = age_ms / 1000;
+
+	return age_s >= (uint64_t)svc_setting(s->shared, FSM_SETTING_MOVE_STALL_S) ? age_s : 0;
+}
+
 uint64_t svc_handover_stuck_s(struct svc *s, struct store_txn *txn, struct str topic, uint32_t partition,
                               raft_index move_id)
 {
-	const uint64_t age_s =
-	    fsm_handover_age_ms(txn, topic, partition, move_id, fsm_steady_ms(s->shared->fsm)) / 1000;
+	const uint64_t age_ms = fsm_handover_age_ms(txn, topic, partition, move_id, fsm_steady_ms(s->shared->fsm));
 
-	return age_s >= (uint64_t)svc_setting(s->shared, FSM_SETTING_MOVE_STALL_S) ? age_s : 0;
+	/* The move of a shard that waits for the others to stop is not its owner's fault. */
+	return age_ms == 0 || fsm_topic_is_growing(txn, topic) ? 0 : seconds_if_stuck(s, age_ms);
+}
+
+uint64_t svc_growth_stuck_s(struct svc *s, const struct fsm_outdated_shard *shard)
+{
+	const uint64_t now_ms = fsm_steady_ms(s->shared->fsm);
+
+	return now_ms > shard->since_ms ? seconds_if_stuck(s, now_ms - shard->since_ms) : 0;
 }
 
 /* ---- one move ---- */

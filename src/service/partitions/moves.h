@@ -12,6 +12,9 @@ struct fsm_move_status svc_move_status(struct svc *s, struct store_txn *txn, con
 /* For how many seconds the owner has failed to release the shard for this move. 0 until that is move_stall_s. */
 uint64_t svc_handover_stuck_s(struct svc *s, struct store_txn *txn, struct str topic, uint32_t partition,
                               raft_index move_id);
+struct fsm_outdated_shard;
+/* The same for a shard that must stop because its topic has grown. */
+uint64_t svc_growth_stuck_s(struct svc *s, const struct fsm_outdated_shard *shard);
 /* Write a move as an array element, without its progress if `txn` is NULL. `detail` adds its cause, and the remedy of a
  * block. */
 void svc_put_move(struct json_writer *w, struct svc *s, struct store_txn *txn, const struct fsm_move *m,

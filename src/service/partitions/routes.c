@@ -6,6 +6,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/serving/ports.h"
 #include "fsm/serving/serving.h"
+#include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
 #include "service/partitions/assignments.h"
 #include "service/topics/topics.h"
@@ -17,10 +18,13 @@ struct str svc_address_with_port(struct str addr, uint32_t port, struct arena *a
 	return colon ? str_of(arena_printf(arena, "%.*s:%u", (int)(colon - addr.p), addr.p, port)) : addr;
 }
 
-/* A shard with a port of its own is reached on its worker's host. */
+/* A shard with a port of its own is reached on its worker's host. While a topic is growing, any of its addresses
+ * may lead to a shard with the old number, so even a client that ignores `alive` gets none. */
 static struct str route_address(struct store_txn *txn, const struct fsm_topic *t, uint32_t p, struct str owner_addr,
                                 struct arena *arena)
 {
+	if (t->stateless && fsm_topic_is_growing(txn, t->name))
+		return STR_LIT("");
 	const uint32_t port = t->stateless && owner_addr.len ? fsm_get_run(txn, t->name, p).port : 0;
 
 	return svc_address_with_port(owner_addr, port, arena);

@@ -9,6 +9,7 @@
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/losses.h"
 #include "fsm/serving/withheld.h"
+#include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 #include "service/partitions/moves.h"
@@ -198,6 +199,36 @@ static bool is_fenced_shard(const struct svc_partition *p, struct svc_state *sta
 static bool is_failed_shard(const struct svc_partition *p, struct svc_state *state)
 {
 	return p->facts->topic.stateless && p->leader_fault.cause != FSM_FAULT_STARTING && has_leader_fault(p, state);
+}
+
+/* A shard that must still stop names itself, so that `why` shows all that are awaited. */
+static bool find_awaited_shard(const struct svc_partition *p, struct fsm_outdated_shard *out)
+{
+	const struct svc_topic_facts *f = p->facts;
+
+	return f->topic.stateless && (fsm_get_outdated_shard(f->txn, f->topic.name, p->number, out) == 0 ||
+	                              fsm_first_outdated_shard(f->txn, f->topic.name, out) == 0);
+}
+
+static bool is_growing(const struct svc_partition *p, struct svc_state *state)
+{
+	const struct svc_topic_facts *f = p->facts;
+	struct fsm_outdated_shard awaited;
+
+	if (!find_awaited_shard(p, &awaited))
+		return false;
+	state->blocker = fsm_shard_owner(f->txn, f->topic.name, awaited.partition).owner;
+	state->cause = arena_printf(f->arena, "the topic has grown, and waits for " STR_FMT "/%u to stop on " STR_FMT,
+	                            STR_ARG(f->topic.name), awaited.partition, STR_ARG(state->blocker));
+	return true;
+}
+
+static bool is_growth_stuck(const struct svc_partition *p, struct svc_state *state)
+{
+	struct fsm_outdated_shard awaited;
+
+	return find_awaited_shard(p, &awaited) && svc_growth_stuck_s(p->facts->svc, &awaited) > 0 &&
+	       is_growing(p, state);
 }
 
 static bool is_handover_stuck(const struct svc_partition *p, struct svc_state *state)

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "base/prom.h"
+#include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 #include "service/partitions/moves.h"
@@ -62,11 +63,33 @@ static struct survey survey_runs(struct store_txn *txn)
 	return found;
 }
 
-const char *svc_describe_starts(struct store_txn *txn, struct arena *arena, bool *are_planned)
+/* The shards that growing topics wait for. With `only_stuck`, those that have taken move_stall_s. */
+static struct sample survey_outdated(struct svc *s, struct store_txn *txn, bool only_stuck)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_outdated_shard shard;
+	struct sample found = { 0 };
+	struct fsm_place at;
+
+	for (int rc = fsm_outdated_shards_open(&it, txn); rc == 0 && fsm_place_next(&it, &at) == 0;)
+		if (!only_stuck || fsm_get_outdated_shard(txn, at.topic, at.partition, &shard) != 0 ||
+		    svc_growth_stuck_s(s, &shard) > 0)
+			add_to_sample(&found, at);
+	fsm_place_close(&it);
+	return found;
+}
+
+const char *svc_describe_starts(struct svc *s, struct store_txn *txn, bool *are_planned)
 {
 	const struct survey found = survey_runs(txn);
+	const struct sample outdated = survey_outdated(s, txn, false);
+	struct arena *arena = &s->arena;
 
 	*are_planned = found.planned_starts == found.starting.count;
+	if (*are_planned && outdated.count > 0)
+		return arena_printf(arena, STR_FMT " has grown, and is paused while %s%s",
+		                    STR_ARG(outdated.first.topic), name_first(txn, &outdated, "stops on", arena),
+		                    count_others(&outdated, arena));
 	if (found.starting.count == 0)
 		return NULL;
 	return arena_printf(arena, "%s%s", name_first(txn, &found.starting, "is starting on", arena),
@@ -141,11 +164,26 @@ static const char *describe_stuck_handovers(struct svc *s, struct store_txn *txn
 	                    count_others(&stuck, &s->arena));
 }
 
+static const char *describe_stuck_growth(struct svc *s, struct store_txn *txn)
+{
+	const struct sample stuck = survey_outdated(s, txn, true);
+
+	if (stuck.count == 0)
+		return NULL;
+	return arena_printf(&s->arena,
+	                    "%s within move_stall_s%s, so no shard of the grown topic can start; wait if it is "
+	                    "finishing a job, and otherwise stop that worker",
+	                    name_first(txn, &stuck, "has not been released by", &s->arena),
+	                    count_others(&stuck, &s->arena));
+}
+
 void svc_shard_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg)
 {
 	const char *failure = describe_offline(txn, &s->arena);
-	const char *stuck = describe_stuck_handovers(s, txn);
+	const char *stuck = describe_stuck_growth(s, txn);
 
+	if (!stuck)
+		stuck = describe_stuck_handovers(s, txn);
 	if (!failure)
 		failure = describe_given_up(txn, fsm_steady_ms(s->shared->fsm), &s->arena);
 	if (failure)

@@ -322,11 +322,12 @@ static void check_expired_workers(struct verdict *v, struct store_txn *txn)
 	buf_fini(&names);
 }
 
-/* The starts of planned moves and reloads are paced, and part of every deploy. Any other follows an interruption. */
+/* The starts of planned moves and reloads are paced, and part of every deploy. Those of a growth were asked for. Any
+ * other follows an interruption. */
 static void check_starts(struct verdict *v, struct store_txn *txn)
 {
 	bool are_planned;
-	const char *text = svc_describe_starts(txn, v->arena, &are_planned);
+	const char *text = svc_describe_starts(v->svc, txn, &are_planned);
 
 	if (text)
 		add_with_severity(v, are_planned ? SVC_NOTICE : SVC_DEGRADED,

@@ -70,6 +70,8 @@ void why_explain_placed(struct why *y);
 void why_explain_fenced_shard(struct why *y);
 void why_explain_unplaced_shard(struct why *y);
 void why_explain_failed_shard(struct why *y);
+void why_explain_stuck_growth(struct why *y);
+void why_explain_growth(struct why *y);
 void why_explain_stuck_handover(struct why *y);
 void why_explain_handover(struct why *y);
 void why_explain_starting_shard(struct why *y);

@@ -22,6 +22,18 @@ void why_explain_unplaced_shard(struct why *y)
 	why_set_next(y, POLICY_PLACEMENT, "start or uncordon a worker, such as with `veena worker`");
 }
 
+void why_explain_growth(struct why *y)
+{
+	snprintf(y->next, sizeof(y->next), "all shards start once the old ones have stopped or lost their leases");
+}
+
+void why_explain_stuck_growth(struct why *y)
+{
+	snprintf(y->next, sizeof(y->next),
+	         "no shard of the topic can start until then; stop " STR_FMT " unless it is finishing a job",
+	         STR_ARG(y->state.blocker));
+}
+
 static void describe_handover_step(struct why *y, const char *advice)
 {
 	if (fsm_handover_is_confirmed(y->txn, y->topic->name, y->partition, y->o.move_id)) {

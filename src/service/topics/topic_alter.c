@@ -104,6 +104,25 @@ static enum svc_verdict plan_extra(struct svc_task *t, struct store_txn *txn, co
 	return SVC_VERDICT_OK;
 }
 
+/* A growth succeeds during a rolling upgrade too, although the older servers cannot apply the pause. */
+static enum svc_verdict add_pause(struct svc_task *t, struct store_txn *txn, uint32_t old_count, struct svc_answer *a,
+                                  int *rc)
+{
+	const struct alter_write *w = t->data;
+	const struct cmd_shards_pause pause = { w->topic.plan.topic.name, w->topic.plan.topic.id, old_count };
+	const char *effect = "until every shard has restarted with the new count, a key can have two owners";
+
+	if (!w->body.without_pause && svc_write_entry_enabled(t, CMD_SHARDS_PAUSE)) {
+		RETURN_UNLESS_OK(svc_write_add(t, txn, CMD_SHARDS_PAUSE, &pause, a, rc));
+		effect = "all shards of the topic pause, for as long as the slowest takes to stop, plus one start";
+	} else if (!w->body.without_pause) {
+		effect = "the cluster cannot pause the shards before its upgrade is complete, so a key can have two "
+			 "owners unless you stop the workers first";
+	}
+	svc_write_warn(t, "keys_change_shard", old_count, "growing changes the shard of most keys; %s", effect);
+	return SVC_VERDICT_OK;
+}
+
 static enum svc_verdict answer_unchanged(struct svc_task *t, const struct fsm_topic *stored, struct svc_answer *a)
 {
 	svc_put_topic_open(&a->body, stored);
@@ -138,10 +157,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	if (svc_write_is_empty(t))
 		return t->rq.dry_run ? SVC_VERDICT_OK : answer_unchanged(t, &stored, a);
 	if (stored.stateless && topic->partitions > old_partitions)
-		svc_write_warn(
-		    t, "keys_change_shard", stored.partition_count,
-		    "growing changes the shard of most keys; until every shard has restarted with the new count, "
-		    "a key can have two owners");
+		RETURN_UNLESS_OK(add_pause(t, txn, (uint32_t)old_partitions, a, rc));
 	if (t->rq.dry_run)
 		svc_replication_warn_new(t);
 	return SVC_VERDICT_OK;

@@ -70,6 +70,15 @@ static void strike_worker(struct worker *k)
 		worker_start(world_draw(4) ? TOPICS : 1);
 }
 
+/* A second growth often arrives during the pause of the first. */
+static void grow_topic(int t)
+{
+	for (uint64_t requests = 1 + world_draw(2); requests > 0; requests--) {
+		const int count = FIRST_SHARDS + 1 + (int)world_draw(SHARDS_MAX - FIRST_SHARDS);
+		worker_operate(SVC_TOPIC_ALTER, t, -1, NULL, arena_printf(&crew.arena, "{\"partitions\":%d}", count));
+	}
+}
+
 static void operate(struct worker *k)
 {
 	static const enum svc_op on_member[] = { SVC_MEMBER_DECOMMISSION, SVC_MEMBER_RECOMMISSION, SVC_MEMBER_LOST };
@@ -77,7 +86,7 @@ static void operate(struct worker *k)
 	struct arena *a = &crew.arena;
 	switch (world_draw(9)) {
 	case 0: worker_operate(SVC_TOPIC_DELETE, t, -1, NULL, ""); break;
-	case 1: worker_operate(SVC_TOPIC_ALTER, t, -1, NULL, arena_printf(a, "{\"partitions\":%d}", SHARDS_MAX)); break;
+	case 1: grow_topic(t); break;
 	case 2:
 	case 3: worker_operate(SVC_MOVE_SET, t, p, NULL, arena_printf(a, "{\"target\":\"%s\"}", k->id)); break;
 	case 4: worker_operate(SVC_MOVE_ABORT_ALL, -1, -1, NULL, ""); break;
@@ -219,7 +228,8 @@ static int apply(struct fsm *f, const struct entry *entries, size_t count, struc
 static const struct sim_known_fault faults[] = {
 	{ "target-starts-early", 1 },     { "release-ignores-token", 31 }, { "delete-forgets-leases", 3 },
 	{ "restore-forgets-leases", 16 }, { "shard-tokens-restart", 2 },   { "worker-lease-ignored", 5 },
-	{ "handover-skips-target", 1 },   { "target-misses-wakeup", 6 },
+	{ "handover-skips-target", 1 },   { "target-misses-wakeup", 6 },   { "growth-awaits-one-shard", 1 },
+	{ "growth-keeps-routes", 1 },
 };
 
 const struct sim_scenario workers_scenario = {

@@ -1,4 +1,5 @@
 /* A model worker, its unreliable network, and the check of the promise. */
+#include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 #include "workers.h"
@@ -55,13 +56,16 @@ static void take_shard(struct worker *k, struct str item, uint64_t deadline_us)
 	struct held_shard *s = &k->shards[t][p];
 	if (t >= k->topics || !str_is(body_field(item, "topic"), worker_topics[t]))
 		world_fail("%s gets a partition of a topic that it does not serve", k->id);
-	if (w.now_us < deadline_us && !(s->token == token && s->is_released))
+	if (w.now_us < deadline_us && !(s->token == token && s->is_released)) {
+		growth_check_grant(k, t, p, token, body_number(item, "count"));
 		check_promise(k, t, p, token);
+	}
 	if (s->token != token)
 		*s = (struct held_shard){ .token = token,
 			                  .state = SHARD_STARTING,
 			                  .runs_us = w.now_us + world_draw(happens(8) ? 4 * SECOND : 200 * MS) };
 	s->shown_state = shard_state_parse(body_field(item, "state"));
+	s->count = body_number(item, "count");
 	s->is_listed = true;
 	s->deadline_us = deadline_us > s->deadline_us ? deadline_us : s->deadline_us;
 	if (body_flag(item, "release") && !s->stops_us)
@@ -127,14 +131,16 @@ static void respond(const struct request *to, int status, struct str body, uint6
 	world_at(delay_us, deliver_response, 0, 0, r);
 }
 
-/* A worker that is not leaving may be asked for a release only if the target was heard after it had been chosen. */
+/* A worker that is not leaving may be asked for a release only if the target was heard after it had been chosen, or if
+ * the topic has grown. */
 static void check_releases(struct store_txn *txn, const struct worker *owner, struct str shards)
 {
 	for (size_t i = 0; body_item(shards, i).len > 0; i++) {
 		const struct str item = body_item(shards, i);
 		const struct fsm_owner o =
 		    fsm_shard_owner(txn, body_field(item, "topic"), (uint32_t)body_number(item, "partition"));
-		if (!body_flag(item, "release") || o.target.len == 0)
+		if (!body_flag(item, "release") || o.target.len == 0 ||
+		    fsm_topic_is_growing(txn, body_field(item, "topic")))
 			continue;
 		for (const struct worker *k = crew.workers; k < crew.workers + crew.count; k++)
 			if (str_is(o.target, k->id) && k->heartbeats_in_servers == 0 && k->heard_index < o.move_id)
@@ -165,6 +171,7 @@ static void check_handovers(const struct worker *k, struct str body)
 		return;
 	check_releases(txn, k, body_field(body, "shards"));
 	check_wakeup(txn, k, body_number(body, "version"));
+	growth_check_routes(txn);
 	store_abort(txn);
 }
 

@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "model/workers.h"
+#include "store/store.h"
 #include "tests/sim/sim.h"
 
 #define MS UINT64_C(1000)
@@ -19,6 +20,7 @@
 
 struct held_shard {
 	uint64_t token;
+	uint64_t count;                      /* of the topic's shards, as the last response listed it */
 	uint64_t deadline_us;                /* of its lease */
 	uint64_t stops_us;                   /* When its work will have stopped, or 0 if it was not asked to. */
 	uint64_t runs_us;                    /* When its start will have ended. */
@@ -47,6 +49,7 @@ extern struct crew {
 	bool releases_with_errors;
 	raft_index applied;                  /* the highest on any server */
 	uint64_t tokens[TOPICS][SHARDS_MAX]; /* the highest that was held under a valid lease */
+	uint64_t counts[TOPICS][SHARDS_MAX]; /* the number of shards under that token */
 	const struct worker *owners[TOPICS][SHARDS_MAX];
 	struct arena arena;
 } crew;
@@ -55,6 +58,9 @@ extern const char *const worker_topics[TOPICS];
 
 void worker_start(int topics);
 bool worker_holds(const struct worker *k, int topic, int shard);
+/* growth.c. Call it before a worker takes a shard under a valid lease. */
+void growth_check_grant(const struct worker *k, int topic, int shard, uint64_t token, uint64_t count);
+void growth_check_routes(struct store_txn *txn);
 /* A request of the operator, whose response is only traced. `topic` and `k` may be -1 and NULL. */
 void worker_operate(enum svc_op op, int topic, int shard, const struct worker *k, const char *body);
 

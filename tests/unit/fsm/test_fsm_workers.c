@@ -1,4 +1,5 @@
 /* A shard leaves a worker only by its release or the end of its lease, and every owner gets a higher token. */
+#include "fsm/workers/growth.h"
 #include "fsm/workers/names.h"
 #include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
@@ -244,6 +245,91 @@ static struct fsm_member_extra worker_extra(struct rig *r, const char *id)
 	return x;
 }
 
+static void pause_shards(struct rig *r, uint32_t old_count)
+{
+	assert_int_equal(rig_do(r, CMD_SHARDS_PAUSE, &(struct cmd_shards_pause){ S("jobs"), S(ID), old_count }), 0);
+}
+
+static bool is_growing(struct rig *r)
+{
+	return fsm_topic_is_growing(rig_read(r), S("jobs"));
+}
+
+static void test_a_growth_waits_for_each_release_or_lease(void **state)
+{
+	struct rig *r = *state;
+	struct fsm_outdated_shard awaited;
+	const uint64_t token = begin(r);
+	assert_int_equal(do_place(r, "jobs", ID, 1, "w2"), 0);
+	const struct fsm_replicas last = set_of(r, "jobs", 1);
+	pause_shards(r, 2);
+	release(r, "w1", token - 1);
+	assert_int_equal(fsm_get_outdated_shard(rig_read(r), S("jobs"), 0, &awaited), 0);
+	release(r, "w1", token);
+	assert_owner(r, "w1");
+	assert_true(token_of(r) > fsm_log_epoch(&last));
+
+	pause_shards(r, 3); /* A second growth must not wait for a token that no worker has been given. */
+	assert_int_equal(fsm_first_outdated_shard(rig_read(r), S("jobs"), &awaited), 0);
+	assert_int_equal(awaited.partition, 1);
+	assert_int_equal(awaited.count, 2);
+	expire_worker(r, "w2");
+	assert_false(is_growing(r));
+	assert_int_equal(worker_extra(r, "w1").broker.revoked, r->index);
+}
+
+static void test_a_start_is_timed_from_the_end_of_the_pause(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t token = begin(r);
+	const struct cmd_worker_status status = { S("w2"), S(SESSION), .reports_states = true };
+	const struct cmd_workers_timeout timeout = { 60000 };
+	assert_int_equal(rig_do(r, CMD_WORKER_STATUS, &status), 0);
+	pause_shards(r, 1);
+	assert_int_equal(do_place(r, "jobs", ID, 1, "w2"), 0);
+	r->time_ms += timeout.stall_ms;
+	assert_int_equal(rig_do(r, CMD_WORKERS_TIMEOUT, &timeout), 0);
+	release(r, "w1", token);
+	assert_int_equal(rig_do(r, CMD_WORKERS_TIMEOUT, &timeout), 0);
+	assert_false(fsm_get_run(rig_read(r), S("jobs"), 1).is_stalled);
+	r->time_ms += timeout.stall_ms;
+	assert_int_equal(rig_do(r, CMD_WORKERS_TIMEOUT, &timeout), 0);
+	assert_true(fsm_get_run(rig_read(r), S("jobs"), 1).is_stalled);
+}
+
+static void test_a_new_shard_that_is_placed_after_the_pause_starts_as_planned(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t token = begin(r);
+	const struct cmd_worker_status status = { S("w2"), S(SESSION), .reports_states = true };
+	assert_int_equal(rig_do(r, CMD_WORKER_STATUS, &status), 0);
+	pause_shards(r, 1);
+	release(r, "w1", token);
+	assert_false(is_growing(r));
+	assert_int_equal(do_place(r, "jobs", ID, 1, "w2"), 0);
+	const struct fsm_run run = fsm_get_run(rig_read(r), S("jobs"), 1);
+	assert_true(run.is_planned && fsm_run_is_starting(&run));
+}
+
+static void test_a_fence_replaces_the_pause_after_a_delete_or_a_restore(void **state)
+{
+	struct rig *r = *state;
+	begin(r);
+	pause_shards(r, 2);
+	assert_int_equal(do_delete(r, "jobs", ID), 0);
+	create_stateless(r);
+	assert_false(is_growing(r));
+	assert_int_equal(do_place(r, "jobs", ID, 0, "w2"), FSM_LEASE_ACTIVE);
+
+	end_fences(r, r->index);
+	assert_int_equal(do_place(r, "jobs", ID, 0, "w2"), 0);
+	pause_shards(r, 2);
+	assert_true(is_growing(r));
+	restore(r);
+	assert_false(is_growing(r));
+	assert_true(fsm_is_fenced(rig_read(r), S("jobs")));
+}
+
 static void test_a_heartbeat_that_comes_too_early_wakes_the_target_again(void **state)
 {
 	struct rig *r = *state;
@@ -365,6 +451,10 @@ int main(void)
 		CASE(test_a_restored_partition_gets_no_worker),
 		CASE(test_a_hold_fences_only_a_cluster_without_shards_of_its_own),
 		CASE(test_only_a_later_heartbeat_of_the_target_confirms_a_move),
+		CASE(test_a_growth_waits_for_each_release_or_lease),
+		CASE(test_a_start_is_timed_from_the_end_of_the_pause),
+		CASE(test_a_new_shard_that_is_placed_after_the_pause_starts_as_planned),
+		CASE(test_a_fence_replaces_the_pause_after_a_delete_or_a_restore),
 		CASE(test_a_heartbeat_that_comes_too_early_wakes_the_target_again),
 		CASE(test_an_expiry_delays_the_new_registrations_of_its_name_and_user),
 		CASE(test_workers_stay_out_of_what_the_apply_thread_reloads),

@@ -201,6 +201,7 @@ static const struct {
 	  "version kinds lib? author note? params? settings? replaced_settings? engines? repair_params? "
 	  "unchanged_kinds? format?" },
 	{ 168, "setting of format 8", "name value?" },
+	{ 169, "pause shards", "topic expect_id old_count" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -60,6 +60,8 @@ describe("veena worker", function()
 		sh:ok(client .. "größe large")
 		assert.equal("large\n", sh:ok(client .. "größe"))
 		sh:exits(1, client .. "123456789", "Not Found")
+		local _, status = require "socket.http".request(("http://%s:18100/a"):format(host)) -- That key is shard 1's.
+		assert.equal(421, status)
 		assert.matches("jobs/1 +a%-%x+ +" .. host .. ":18101 +running", sh:ok(login .. "veena route jobs größe"))
 	end)
 

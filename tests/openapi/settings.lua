@@ -5,7 +5,7 @@ local descriptions = require "openapi.descriptions"
 local json = require "dkjson"
 
 local PAGE = "docs/reference/configuration.md"
-local POLICIES = { "Rebalance", "Layout", "Placement", "Liveness", "Schema" }
+local POLICIES = { "Rebalance", "Placement", "Liveness", "Schema" }
 
 local function read(path)
 	local file <close> = assert(io.open(path))

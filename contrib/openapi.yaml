@@ -7465,6 +7465,9 @@ components:
           nullable: true
         stateless: { type: boolean, description: "The partitions are shards that workers own; it cannot change later" }
         unclean: { type: boolean, description: "Allow an out-of-sync replica to become leader, which can lose data" }
+        without_pause:
+          type: boolean
+          description: "With `partitions`, add shards while the old ones still run. A key can then have two owners. By default, a stateless topic pauses until all of its old shards have stopped."
         write_without_lease: { type: boolean, description: "Whether a leader continues when it cannot renew its lease" }
     topic_assignments:
       type: object

@@ -3,7 +3,6 @@
  *   x_state   "shard_outdated" \0 topic \0 u16be partition -> struct fsm_outdated_shard as MessagePack */
 #include "fsm/workers/growth.h"
 
-#include "base/fault.h"
 #include "fsm/members/members_internal.h"
 #include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
@@ -117,8 +116,6 @@ int growth_on_new_token(struct apply *a, struct str topic, uint32_t partition)
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	rc = fsm_del(a, STORE_X_STATE, key_held(key, KIND, topic, partition));
-	if (rc == 0 && SIM_FAULT("growth-awaits-one-shard"))
-		rc = growth_forget_topic(a, topic);
 	return rc || fsm_topic_is_growing(a->txn, topic) ? rc : resume(a, topic);
 }
 

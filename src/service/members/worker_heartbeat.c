@@ -222,7 +222,7 @@ static int put_shard(struct svc_task *t, struct store_txn *txn, const struct fsm
 		if (rc == 0)
 			rc = fsm_get_topic_extra(txn, at->topic, &t->arena, &topic->extra);
 		topic->releases_all = is_leaving && !expects_successor(t, txn, at->topic);
-		topic->is_growing = fsm_topic_is_growing(txn, at->topic);
+		topic->is_growing = fsm_topic_is_growing(txn, at->topic) && !SIM_FAULT("growth-skips-pause");
 	}
 	/* Workers of every release start what is listed, so a growing topic lists only the shards that must stop. */
 	if (rc == 0 && topic->is_growing) {

@@ -226,9 +226,9 @@ static int apply(struct fsm *f, const struct entry *entries, size_t count, struc
 }
 
 static const struct sim_known_fault faults[] = {
-	{ "target-starts-early", 1 },     { "release-ignores-token", 31 }, { "delete-forgets-leases", 3 },
-	{ "restore-forgets-leases", 16 }, { "shard-tokens-restart", 2 },   { "worker-lease-ignored", 5 },
-	{ "handover-skips-target", 1 },   { "target-misses-wakeup", 6 },   { "growth-awaits-one-shard", 1 },
+	{ "target-starts-early", 1 },    { "release-ignores-token", 4 }, { "delete-forgets-leases", 1 },
+	{ "restore-forgets-leases", 4 }, { "shard-tokens-restart", 1 },  { "worker-lease-ignored", 1 },
+	{ "handover-skips-target", 1 },  { "target-misses-wakeup", 3 },  { "growth-skips-pause", 1 },
 	{ "growth-keeps-routes", 1 },
 };
 

@@ -101,7 +101,7 @@ describe("the REPL", function()
 			s:wait("[y/N]")
 			s:line("n")
 			s:wait("nothing was done")
-			-- Growing a stateless topic gives keys a second owner, so it is confirmed too.
+			-- Growing a stateless topic pauses it, so it is confirmed too.
 			s:run('topics.create("jobs", { stateless = true, partitions = 2 })')
 			s:line('topics.alter("jobs", { partitions = 4 })')
 			s:wait("growing changes the shard of most keys")

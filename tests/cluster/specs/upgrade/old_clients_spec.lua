@@ -1,6 +1,7 @@
 -- The command and the agent of an earlier release work against today's daemon.
 
 local Fleet = require "cluster.fleet"
+local commands = require "cluster.worker_commands"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
@@ -71,6 +72,20 @@ describe("the earlier release's", function()
 	end)
 
 	if release.format < 4 then return end -- Workers came with format 4.
+
+	harness.case("worker pauses while its topic grows", { nodes = 1, alone = true }, function(c)
+		local node, log = c.nodes[1], c.dir .. "/work.log"
+		local script = [[trap 'sleep $SHARD_NUMBER; echo "end $SHARD_COUNT" >>"$0"; exit' TERM
+			echo "start $SHARD_COUNT" >>"$0"; sleep 600 & wait]]
+		commands.write(log, "")
+		node:post("/v1/topics", { name = "jobs", partitions = 2, stateless = true }, 201)
+		c:spawn { release.veena, "worker", "--topic", "jobs", "--", "sh", "-c", script, log, out = c.dir .. "/worker.out",
+			env = { "VEENA_URL=http://127.0.0.1:" .. node.http_port } }
+		commands.wait_for(log, "^start 2\nstart 2\n$")
+		node:patch("/v1/topics/jobs", { partitions = 3 }, 200)
+		commands.wait_for(log, "start 3.*start 3.*start 3\n")
+		assert.equal("start 2\nstart 2\nend 2\nend 2\nstart 3\nstart 3\nstart 3\n", harness.read(log))
+	end)
 
 	harness.case("server gets today's workers back after a rollback", { nodes = 1, alone = true }, function(c)
 		local node = c.nodes[1]

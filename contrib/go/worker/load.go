@@ -18,13 +18,30 @@ type shardStats struct {
 }
 
 func (w *worker) reportLoad(ctx context.Context) {
-	for w.config.Load != nil && sleep(ctx, reportInterval) {
-		if s := w.session.Load(); s != nil {
-			if err := w.sendLoad(ctx, s); err != nil && ctx.Err() == nil {
-				w.config.Log.Print(err)
-			}
+	for interval := reportInterval; w.config.Load != nil && sleep(ctx, interval); {
+		s := w.session.Load()
+		if s == nil {
+			continue
+		}
+		var response loadResponse
+		if err := w.sendLoad(ctx, s, &response); err == nil {
+			interval = response.interval()
+		} else if ctx.Err() == nil {
+			w.config.Log.Print(err)
 		}
 	}
+}
+
+type loadResponse struct {
+	MinIntervalS float64 `json:"min_interval_s"`
+}
+
+// interval returns the time until the next report. The server asks for a longer one in a large fleet.
+func (r loadResponse) interval() time.Duration {
+	if asked := time.Duration(r.MinIntervalS * float64(time.Second)); asked > reportInterval {
+		return asked
+	}
+	return reportInterval
 }
 
 // loadOf returns no numbers if the program's function panics. The shard's work is unaffected, so it continues.
@@ -33,7 +50,7 @@ func (w *worker) loadOf(shard Shard) map[string]float64 {
 	return w.config.Load(shard)
 }
 
-func (w *worker) sendLoad(ctx context.Context, s *session) error {
+func (w *worker) sendLoad(ctx context.Context, s *session, response *loadResponse) error {
 	sums, rows := map[string]float64{}, []shardStats{}
 	for _, g := range w.shards.running() {
 		stats := map[string]float64{}
@@ -51,5 +68,5 @@ func (w *worker) sendLoad(ctx context.Context, s *session) error {
 		}
 	}
 	body := map[string]any{"partitions": rows, "stats": sums}
-	return w.do(ctx, requestTimeout, s.request(http.MethodPost, "/stats", body), nil)
+	return w.do(ctx, requestTimeout, s.request(http.MethodPost, "/stats", body), response)
 }

@@ -171,6 +171,18 @@ func TestStuckCallbackIsLogged(t *testing.T) {
 	}
 }
 
+func TestLoadIsReportedNoMoreOftenThanTheServerAsks(t *testing.T) {
+	for body, want := range map[string]time.Duration{
+		`{}`: reportInterval, `{"min_interval_s":0}`: reportInterval, `{"min_interval_s":45}`: 45 * time.Second,
+	} {
+		var response loadResponse
+		check(t, json.Unmarshal([]byte(body), &response))
+		if got := response.interval(); got != want {
+			t.Errorf("%s: got %v, want %v", body, got, want)
+		}
+	}
+}
+
 // joined is what errors.Join returns from Go 1.20 on.
 type joined []error
 

@@ -87,6 +87,23 @@ static bool has_possible_receiver(const struct why *y)
 	return false;
 }
 
+/* A policy that has failed as a whole, such as by exceeding its budget, has left no decision for the partition. */
+static bool explain_policy_fault(struct why *y)
+{
+	struct svc_policy_fault faults[SVC_POLICY_FAULTS_MAX];
+	const size_t count = svc_control_faults(faults);
+
+	for (const struct svc_policy_fault *f = faults; f < faults + count; f++) {
+		if (strcmp(f->kind, policy_kind_name(POLICY_LAYOUT)) != 0 &&
+		    strcmp(f->kind, policy_kind_name(POLICY_PLACEMENT)) != 0)
+			continue;
+		snprintf(y->reason, sizeof(y->reason), "the %s policy (%s) failed: %s", f->kind, f->source, f->message);
+		why_set_next(y, POLICY_PLACEMENT, "fix the policy, or roll it back; `veena policy` shows the error");
+		return true;
+	}
+	return false;
+}
+
 void why_explain_unplaced(struct why *y)
 {
 	const bool any = has_receiver(y, false);
@@ -96,6 +113,8 @@ void why_explain_unplaced(struct why *y)
 		y->state.code = "no_receivers";
 	else if (y->word.code)
 		y->state.code = y->word.code;
+	else if (explain_policy_fault(y))
+		return;
 	if (!any && !y->topic->stateless && !has_possible_receiver(y)) {
 		snprintf(y->reason, sizeof(y->reason), "no broker has registered, and the servers take no partitions");
 		why_set_next(y, POLICY_PLACEMENT, "start a broker, and the partition will be placed");

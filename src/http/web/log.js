@@ -67,13 +67,13 @@ export function logView() {
       searchBox("topic", "Exact topic name"), searchBox("actor", "Exact user or policy:KIND"),
       button("Refresh", refreshAll)),
     card(null, loaded(page, "the log", ({ rows, next }) => [
-      table(rows, [
+      h("div", { class: "log" }, table(rows, [
         { title: "Index", style: "wide", cell: (entry) => count(entry.index) },
         { title: "When", style: "wide", cell: (entry) => time((entry.change.time_ms ?? 0) / 1000) },
         { title: "Requested by", cell: actorOf },
         { title: "Subject", style: "name", cell: (entry) => entry.change.subject },
         { title: "Change", style: "text progress", cell: changeOf },
-      ], next ? "No changes on this page" : "No changes in the rest of the retained log"),
+      ], next ? "No changes on this page" : "No changes in the rest of the retained log")),
       pager(next),
     ], "the `admin` grant")),
   ];

@@ -95,10 +95,21 @@ function panel(draft, active, method, change) {
 /** @param {unknown} value */
 const paramText = (value) => (typeof value === "string" ? value : JSON.stringify(value));
 
+/**
+ * A description is a comment in Lua, so its example of a list has braces. Such a list is accepted beside JSON.
+ * @param {string} name @param {string} text
+ */
+function parseParam(name, text) {
+  /** @type {string[]} */
+  const tokens = text.match(/"(?:[^"\\]|\\.)*"|[^]/g) ?? [];
+  const isLuaList = tokens.includes("{") && !tokens.includes(":") && !/^\s*\{\s*\}\s*$/.test(text);
+  return parseJson(name, isLuaList ? tokens.map((token) => ({ "{": "[", "}": "]" })[token] ?? token).join("") : text);
+}
+
 /** A value that equals its default is reset. @param {Map<string, string>} edits @param {Api.Params} defaults */
 const changedParams = (edits, defaults) => Object.fromEntries([...edits].map(([name, text]) => {
   if (text === paramText(defaults[name])) return [name, null];
-  return [name, typeof defaults[name] === "string" ? text : parseJson(name, text)];
+  return [name, typeof defaults[name] === "string" ? text : parseParam(name, text)];
 }));
 
 /**

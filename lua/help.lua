@@ -260,7 +260,7 @@ local function print_all()
   local width = help.print_verbs(with_args)
   for _, line in ipairs{ { "help [COMMAND]", "Show help for all commands, or one" },
     { "help jobs", "Show commands for common tasks" }, { "help codes", "List the error codes" },
-    { "help CODE", "Explain a health reason or an error code" },
+    { "help CODE", "Explain a code, a setting or a parameter" },
     { "help docs[/PAGE]", "Show the manual's contents, or a page" } } do
     print_beside(("  %s%s  "):format(line[1], (" "):rep(width - #line[1])), line[2])
   end

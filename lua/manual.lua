@@ -11,6 +11,8 @@ local CONTENTS = "docs/README.md"
 local TROUBLESHOOTING = "docs/operations/troubleshooting.md"
 local ROUTINE = "docs/operations/routine.md"
 local MONITORING = "docs/operations/monitoring.md"
+local CONFIGURATION = "docs/reference/configuration.md"
+local GOALS = "docs/reference/goals.md"
 local ALERT_ROW = "\n| `(Veena%w+)` | (%l+) | ([^|\n]*) | ([^|\n]*) |"
 local REASON_ENTRY = "\n### ([%w_]+)\n\n%*(%l+), "
 
@@ -81,22 +83,59 @@ local function alert(name)
   end
 end
 
+---Lists the rows that the configuration page has for the name. `dead_after_s` is both a setting and a parameter.
+---@param name string
+---@return manual.Entry[]
+local function list_tunables(name)
+  local entries = {}
+  local heading
+  for line in pages[CONFIGURATION]:gmatch("[^\n]+") do
+    heading = line:match("^#+ (.*)") or heading
+    local default, rest = line:match("^| `" .. name:gsub("%p", "%%%0") .. "` | (.-) | (.*) |$")
+    local kind = heading:match("^(%a+) parameters$")
+    if default and (kind or heading:find(" settings$")) then
+      local range, meaning = rest:match("^(%d+ to %d+) | (.*)$")
+      local command = kind and "policy set " .. kind:lower() or "settings set"
+      local usage = ("Default: %s.%s Change it with `veena %s %s=VALUE`.")
+        :format(default, range and (" Range: %s."):format(range) or "", command, name)
+      table.insert(entries, { title = kind and ("a parameter of the %s policy"):format(kind:lower()) or "a setting",
+        path = CONFIGURATION, blocks = paragraphs{ meaning or rest, usage } })
+    end
+  end
+  return entries
+end
+
+---@param name string
+---@return manual.Entry?
+local function layout_parameter(name)
+  local spec = require "veena.spec"
+  if spec.params(spec.shipped("layout"))[name] == nil then
+    return nil
+  end
+  local example, effect = pages[GOALS]:match("\n| (`" .. name:gsub("_label$", "") .. "=.-`) | (.-) |\n")
+  local texts = { ("With %s: %s"):format(example, effect) }
+  if name:find("_label$") then
+    table.insert(texts, 1, "It names a topic label that overrides this parameter for that topic.")
+  end
+  table.insert(texts, ("It is off by default. Change it with `veena policy set layout %s=VALUE`."):format(name))
+  return { title = "a parameter of the layout policy", path = GOALS, blocks = paragraphs(texts) }
+end
+
 ---@param code string in any case
 ---@return boolean is_known
 local function print_code(code)
-  local is_known = false
-  for _, find in ipairs{ health_reason, stop_check, error_code, alert } do
-    local entry = find(code:lower())
-    if entry then
-      if is_known then
-        print()
-      end
-      print(("%s: %s\n"):format(code, entry.title))
-      markdown.print(entry.path, entry.blocks)
-      is_known = true
-    end
+  local entries = list_tunables((code:lower():gsub("-", "_")))
+  for _, find in ipairs{ layout_parameter, health_reason, stop_check, error_code, alert } do
+    entries[#entries + 1] = find(code:lower())
   end
-  return is_known
+  for i, entry in ipairs(entries) do
+    if i > 1 then
+      print()
+    end
+    print(("%s: %s\n"):format(code, entry.title))
+    markdown.print(entry.path, entry.blocks)
+  end
+  return entries[1] ~= nil
 end
 
 ---Lists the pages that a path may mean if it lacks its first folders. A guide and its reference share a file name.
@@ -178,7 +217,7 @@ local function print_page(link)
   return true
 end
 
----Prints a page or a section by its path, or the explanation of a code or an alert.
+---Prints a page or a section by its path, or the explanation of a code, an alert, a setting or a parameter.
 ---@param topic string
 ---@return boolean is_found
 ---@return string? problem set if `topic` is a path
@@ -192,7 +231,16 @@ function manual.print(topic)
   return print_code(topic)
 end
 
----Returns the alerts, and the health reasons and error codes that have several words. No command has such a name.
+---@return string[]
+function manual.health_reasons()
+  local reasons = {}
+  for reason in pages[TROUBLESHOOTING]:gmatch(REASON_ENTRY) do
+    table.insert(reasons, reason)
+  end
+  return reasons
+end
+
+---Returns the alerts, and the codes, settings and parameters that have several words. No command has such a name.
 ---@return string[]
 function manual.codes()
   local codes = {}
@@ -203,8 +251,15 @@ function manual.codes()
       table.insert(codes, code)
     end
   end
-  for reason in pages[TROUBLESHOOTING]:gmatch(REASON_ENTRY) do
+  for _, reason in ipairs(manual.health_reasons()) do
     add(reason)
+  end
+  for _, page in ipairs{ CONFIGURATION, GOALS } do
+    for name in pages[page]:gmatch("\n| `([%l_]+)[`=]") do
+      if list_tunables(name)[1] or layout_parameter(name) then
+        add(name)
+      end
+    end
   end
   for _, each in ipairs(error_codes) do
     add(each.code)

@@ -11,6 +11,7 @@ local input = require "veena.repl.input"
 local output = require "veena.output"
 local pager = require "veena.repl.pager"
 local sessions = require "veena.repl.session"
+local slips = require "veena.repl.slips"
 local term = require "veena.term"
 local terminal = require "veena.terminal"
 local unset_names = require "veena.repl.unset_names"
@@ -106,6 +107,11 @@ local function run_statements(session, statements)
       code = handle_failure(problem)
     end
     values.end_statement()
+    local notes = slips.list_hidden(session)
+    notes[#notes + 1] = chunk and slips.find_state_comparison(text)
+    for _, note in ipairs(notes) do
+      terminal.complain("note: " .. note)
+    end
     if code ~= 0 and table.concat(statements, "", i + 1):find("%S") then
       terminal.complain("the rest of the block was not run")
     end

@@ -7,6 +7,7 @@ local json = require "veena.json"
 local options = require "veena.options"
 local output = require "veena.output"
 local spec = require "veena.spec"
+local watch = require "veena.commands.watch"
 
 local settings = {}
 
@@ -15,13 +16,50 @@ table.move(NAMES, 1, #NAMES, #spec.settings + 1)
 table.move(spec.settings, 1, #spec.settings, 1, NAMES)
 settings.NAMES = NAMES
 
----@param body table<string, number|string>
-local function show_settings(body)
-  local facts = {}
-  for i, name in ipairs(NAMES) do
-    facts[i] = { name, body[name] ~= "" and body[name] or nil }
+local DEFAULT_REPLICA_LAG = 4096
+
+---The API shows the default of `replica_lag` also while that limit is off. Only the stored settings tell the two apart.
+---@param c table
+---@return boolean? is_set nil if the login may not read them
+local function has_stored_lag(c)
+  local is_set = false
+  local ok = pcall(watch.follow, c, { initial = "true", domains = "settings", is_snapshot = true }, function(event)
+    is_set = is_set or event.record ~= nil and event.record.name == "replica_lag"
+    return event.op ~= "synced"
+  end)
+  if not ok then
+    return nil
   end
-  output.facts(facts)
+  return is_set
+end
+
+---@param c table
+---@param body table<string, number|string>
+---@return table<string, string> words for the limits that are off
+local function describe_limits(c, body)
+  local words = { max_copy_rate = body.max_copy_rate == 0 and "off" or nil }
+  if body.replica_lag == DEFAULT_REPLICA_LAG then
+    local is_set = has_stored_lag(c)
+    if is_set == nil then
+      words.replica_lag = ("off, or %d if it was set"):format(DEFAULT_REPLICA_LAG)
+    elseif not is_set then
+      words.replica_lag = "off"
+    end
+  end
+  return words
+end
+
+---@param c table
+---@return fun(body: table<string, number|string>)
+local function show_settings(c)
+  return function(body)
+    local words = output.is_for_terminal() and describe_limits(c, body) or {}
+    local facts = {}
+    for i, name in ipairs(NAMES) do
+      facts[i] = { name, words[name] or body[name] ~= "" and body[name] or nil }
+    end
+    output.facts(facts)
+  end
 end
 
 settings.get = {
@@ -35,7 +73,7 @@ settings.get = {
     local body, answer = c:call("GET", "/v1/settings")
     local name = call.args[1] and call.args[1]:gsub("-", "_")
     if not name then
-      return output.answer(call, body, answer, show_settings)
+      return output.answer(call, body, answer, show_settings(c))
     elseif not body[name] then
       client.fail(EXIT.USAGE, ("unknown setting %q; expected %s"):format(name, table.concat(NAMES, ", ")))
     end
@@ -71,7 +109,7 @@ settings.set = {
   effects = { "moves" },
   run = function(c, call, request)
     local body, answer = guard.send(c, request)
-    output.answer(call, body, answer, show_settings)
+    output.answer(call, body, answer, show_settings(c))
   end,
 }
 

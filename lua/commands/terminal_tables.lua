@@ -2,21 +2,12 @@
 --
 -- Piped output has the columns of earlier releases, which stay beside their commands.
 
-local conditions = require "veena.conditions"
-local fanout = require "veena.commands.children_and_schemas"
+local columns = require "veena.commands.columns"
 local output = require "veena.output"
 local term = require "veena.term"
 local topic_kinds = require "veena.commands.topic_kinds"
 
 local tables = {}
-
--- Only Narad's brokers use these fields of a topic, so they are shown only if somebody has changed them.
-local NARAD_FIELDS = {
-  { name = "visibility_timeout_ms", label = "visibility timeout", default = 30000, format = output.duration_ms },
-  { name = "max_in_flight_per_partition", label = "max in flight", default = 1024, format = tostring },
-  { name = "max_acked_ahead_per_partition", label = "max acked ahead", default = 1024, format = tostring },
-  { name = "role", label = "role", default = "standalone", format = tostring },
-}
 
 -- Prints the facts that have a value.
 local function print_facts(facts)
@@ -27,6 +18,15 @@ local function print_facts(facts)
     end
   end
   output.facts(present)
+end
+
+---@type fun(list: veena.Column[], record: table)
+local function print_record(list, record)
+  local facts = {}
+  for i, column in ipairs(list) do
+    facts[i] = { (column.name:gsub("_", " ")), columns.show(column, record) }
+  end
+  print_facts(facts)
 end
 
 -- Prints rows that are keyed by title. `layout` may name the columns that are `optional`, and so omitted if they are
@@ -58,35 +58,10 @@ end
 
 local NAMED_MAX = 3 -- partitions for each cause
 
-local function partition_state(a)
-  return conditions.of_partition(a).state .. (a.pinned and ", pinned" or "")
-end
-
--- The tables explain only what their STATE column shows as unusual.
-local function cause_of(a)
-  local condition = conditions.of_partition(a)
-  return condition.state ~= "online" and condition.cause or nil
-end
-
--- An unreplicated partition has its leader and, during a move, the target.
-local function replicas_cell(a)
-  local target, cells = a.target_id and { id = a.target_id, coming = true }, {}
-  for _, replica in ipairs(a.replicas or { { id = a.owner_id, in_sync = true }, target }) do
-    local note = ""
-    if not replica.in_sync then
-      note = (replica.coming or replica.replaces) and " (copying)" or replica.eligible and " (eligible)"
-        or " (out of sync)"
-    end
-    table.insert(cells, replica.id .. note)
-  end
-  return table.concat(cells, ", ")
-end
-
 local function partition_rows(assignments)
   local rows = {}
   for i, a in ipairs(assignments) do
-    rows[i] = { TOPIC = a.topic, PARTITION = a.partition, SHARD = a.partition, STATE = partition_state(a),
-      LEADER = a.owner_id, WORKER = a.owner_id, REPLICAS = replicas_cell(a) }
+    rows[i] = columns.partition_row(a)
   end
   return rows
 end
@@ -94,7 +69,7 @@ end
 -- Groups the partitions by the cause of their state. `causes` is a list, which is also keyed by text.
 local function collect_causes(causes, assignments)
   for _, a in ipairs(assignments) do
-    local text = cause_of(a)
+    local text = columns.cause_of(a)
     if text and not causes[text] then
       causes[text] = { text = text, count = 0 }
       table.insert(causes, causes[text])
@@ -146,60 +121,21 @@ end
 ---@param a table an assignment
 function tables.leader(a)
   local kind = topic_kinds.of(a)
+  local row = columns.partition_row(a)
   print_facts{
-    { kind.partition, ("%s/%d"):format(a.topic, a.partition) }, { "state", partition_state(a) },
-    { kind.leader, a.owner_id ~= "" and a.owner_id or "none" }, { "epoch", a.leader_epoch },
-    { "replicas", not a.stateless and replicas_cell(a) }, { "cause", cause_of(a) },
+    { kind.partition, ("%s/%d"):format(a.topic, a.partition) }, { "state", row.STATE },
+    { kind.leader, row.LEADER or "none" }, { "epoch", row.EPOCH }, { "replicas", not a.stateless and row.REPLICAS },
+    { "cause", row.CAUSE },
   }
 end
 
 -- ---- topics ----
 
--- The options that topic_facts shows in words of its own. It shows any other under its name, unless it has its default.
-local WORDED_OPTIONS = { replicas = true, min_in_sync = true, unclean = true, write_without_lease = true,
-  stateless = true }
-
-local function topic_facts(t)
-  local facts = { { "name", t.name }, { "id", t.id } }
-  local function add(label, value)
-    table.insert(facts, { label, value })
-  end
-  if t.stateless then
-    add("shards", t.partitions)
-    add("stateless", "yes")
-  else
-    local wanted = t.min_in_sync_wanted and (" (%d wanted)"):format(t.min_in_sync_wanted) or ""
-    add("partitions", t.partitions)
-    add("replicas", t.replicas or 1)
-    add("min in sync", (t.min_in_sync or 1) .. wanted)
-    add("retention", t.retention_ms == 0 and "forever" or output.duration_ms(t.retention_ms))
-  end
-  add("unclean elections", t.unclean and "allowed")
-  add("write without lease", t.write_without_lease and "yes")
-  for _, option in ipairs(require "veena.topic_options") do
-    local value = t[option.name]
-    if value and not WORDED_OPTIONS[option.name] then
-      add(option.name:gsub("_", " "), value == true and "yes" or value)
-    end
-  end
-  for _, field in ipairs(NARAD_FIELDS) do
-    local value = t[field.name]
-    add(field.label, value and value ~= field.default and field.format(value))
-  end
-  add("parent", t.parent)
-  add("children", t.children and table.concat(t.children, " "))
-  add("schema", (t.schema_version or 0) > 0 and "version " .. t.schema_version)
-  add("owning user", t.owner)
-  add("labels", fanout.show_labels(t.labels))
-  add("created", os.date("!%Y-%m-%d %H:%M:%S UTC", t.created_at))
-  return facts
-end
-
 ---@param t table a topic
 ---@param assignments table[]
 ---@param routes? table[] of a stateless topic
 function tables.topic(t, assignments, routes)
-  print_facts(topic_facts(t))
+  print_record(columns.TOPIC, t)
   local rows = partition_rows(assignments)
   if not rows[1] then
     return
@@ -219,35 +155,13 @@ end
 
 -- ---- members ----
 
--- As in the dashboard, a more serious condition does not hide what an operator has set.
-local function member_state(m)
-  local state = conditions.of_member(m).state
-  local words = { state }
-  for _, name in ipairs{ "draining", "maintenance", "cordoned" } do
-    if m[name] and name ~= state then
-      table.insert(words, name)
-    end
-  end
-  return table.concat(words, ", ")
-end
-
-local function member_row(m)
-  local is_worker = m.kind == "worker"
-  return {
-    ID = m.id, KIND = m.kind, SITE = m.site, STATE = member_state(m), ADDRESS = m.addr,
-    LEADERS = not is_worker and m.owned_partitions or nil, REPLICAS = not is_worker and m.replicas or nil,
-    SHARDS = is_worker and m.owned_partitions or nil, RAFT = m.leader and "leader" or m.voter and "voter" or nil,
-    HEARTBEAT = m.heartbeat_age_seconds and output.age_s(m.heartbeat_age_seconds) .. " ago",
-  }
-end
-
 local MEMBER_TITLES = { "ID", "KIND", "SITE", "STATE", "LEADERS", "REPLICAS", "SHARDS", "RAFT", "HEARTBEAT", "ADDRESS" }
 
 ---@param members table[]
 function tables.members(members)
   local rows = {}
   for i, m in ipairs(members) do
-    rows[i] = member_row(m)
+    rows[i] = columns.row(columns.MEMBER, m)
   end
   print_rows(MEMBER_TITLES, rows,
     { optional = { SITE = true, SHARDS = true }, spare = { HEARTBEAT = true, ADDRESS = true } })
@@ -255,18 +169,7 @@ end
 
 ---@param m table
 function tables.member(m)
-  local row, facts = member_row(m), {}
-  for i, title in ipairs(MEMBER_TITLES) do
-    facts[i] = { title:lower(), row[title] }
-  end
-  for _, fact in ipairs{
-    { "placeable", output.yes_no(m.placeable) }, { "ready", output.yes_no(m.ready) },
-    { "topics", m.topics and table.concat(m.topics, ", ") }, { "tags", fanout.show_labels(m.tags) },
-    { "labels", fanout.show_labels(m.labels) }, { "store", m.store_id },
-  } do
-    table.insert(facts, fact)
-  end
-  print_facts(facts)
+  print_record(columns.MEMBER, m)
 end
 
 return tables

@@ -56,7 +56,7 @@ end
 local function field_of(value, key)
   local metatable = getmetatable(value)
   local index = type(metatable) == "table" and metatable.__index
-  local is_ours = records.is_wrapper(value) or records.is_assignment(value) or type(value) ~= "table"
+  local is_ours = records.is_wrapper(value) or records.columns(value)[1] or type(value) ~= "table"
   if is_ours or type(index) ~= "function" then
     return value[key]
   end
@@ -156,8 +156,8 @@ local function field_names(value, separator)
     add_keys(names, value, wanted)
     add_keys(names, type(metatable) == "table" and metatable.__index, wanted)
   end
-  if records.is_assignment(value) and not wanted then
-    names.leader = true
+  for _, column in ipairs(not wanted and records.columns(value) or {}) do
+    names[column.name] = names[column.name] or value[column.name] ~= nil or nil
   end
   return names
 end
@@ -173,11 +173,22 @@ local function command_before(session, text, list, at)
   return name and verbs.find(name) or nil
 end
 
--- The command's options, if the table that opens at list[brace] is an argument of a command.
-local function option_names(session, text, list, brace)
+-- The command that has the table which opens at list[brace] as an argument, or nil.
+local function command_of_table(session, text, list, brace)
   local is_in_parentheses = text_at(list, list[brace].parent) == "(" and not ends_prefix(list, brace - 1)
-  local verb = command_before(session, text, list, is_in_parentheses and list[brace].parent or brace)
+  return command_before(session, text, list, is_in_parentheses and list[brace].parent or brace)
+end
+
+-- The command's options, and the names of its NAME=VALUE words, if that table is an argument of a command.
+local function option_names(session, text, list, brace)
+  local verb = command_of_table(session, text, list, brace)
   local names = {}
+  if verb and (verb.name == "settings set" or verb.name == "policy set") then
+    local kind = verb.name == "policy set" and text:match(".*set%s*%(%s*[\"'](%a+)") or ""
+    for _, word in ipairs((completion.candidates(("%s %s "):format(verb.name, kind), session.connect))) do
+      names[word:match("^[%w_]*")] = true
+    end
+  end
   for _, option in ipairs(verb and verb.options or {}) do
     names[(option.name:gsub("-", "_"))] = true
   end
@@ -195,12 +206,21 @@ end
 -- A string in the arguments of a command completes as that argument does in a shell. Any other is a topic's name.
 local function string_candidates(session, text, list)
   local token = list[#list]
+  local table_verb = text_at(list, #list - 1) == "=" and text_at(list, token.parent) == "{"
+    and command_of_table(session, text, list, token.parent)
+  if table_verb then
+    local option = text_at(list, #list - 2):gsub("_", "-")
+    local line = ("%s --%s %s"):format(table_verb.name, option, token.text:sub(2))
+    return completion.candidates(line, session.connect, true)
+  end
   local opening = text_at(list, token.parent) == "(" and not ends_prefix(list, #list - 1) and token.parent or #list
   local verb = command_before(session, text, list, opening)
-  local words = { verb and verb.name or "topics get" }
+  local is_help = text_at(list, opening - 1) == "help"
+  local words = { verb and verb.name or is_help and "help" or "topics get" }
   for at = opening + 1, #list - 1 do
     if verb and list[at].text == "," and list[at].parent == opening then
-      table.insert(words, "x")
+      local previous = list[at - 1]
+      table.insert(words, previous.kind == "string" and previous.text:match("^.([%w_]+).$") or "x")
     end
   end
   return completion.candidates(table.concat(words, " ") .. " " .. token.text:sub(2), session.connect, true)

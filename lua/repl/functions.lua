@@ -6,6 +6,7 @@ local client = require "veena.client"
 local command = require "veena.command"
 local help = require "veena.help"
 local output = require "veena.output"
+local printed = require "veena.repl.printed"
 local records = require "veena.repl.records"
 local rows = require "veena.repl.rows"
 local term = require "veena.term"
@@ -93,8 +94,11 @@ local function verb_function(session, verb)
         client.fail(status, verb.name .. ": the check did not pass")
       end
       if call.value then
-        records.mark_assignments(call.value)
-        rows.mark(verb, call.value, call.tell ~= nil)
+        records.mark_result(verb, call.value)
+        local list = rows.mark(verb, call.value, call.tell ~= nil)
+        if session.is_at_prompt and call.tell then
+          printed.add_fields(call.value, list or {}, call.tell)
+        end
         values.set_printer(call.value, call.tell)
         return call.value
       end

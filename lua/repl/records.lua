@@ -3,6 +3,7 @@
 local EXIT = require "veena.exit_codes"
 local arguments = require "veena.repl.arguments"
 local client = require "veena.client"
+local columns = require "veena.commands.columns"
 local command = require "veena.command"
 local desired = require "veena.commands.desired_state"
 local guard = require "veena.commands.guard"
@@ -23,12 +24,11 @@ local Record, List, Assignment = { __name = "record" }, { __name = "list" }, {}
 
 -- ---- assignments ----
 
--- `leader` is not stored, so that an assignment still encodes as the API returned it.
+-- The columns are not stored, so that an assignment still encodes as the API returned it.
 ---@param key any
 ---@return any
 function Assignment.__index(self, key)
-  local owner = key == "leader" and rawget(self, "owner_id")
-  return owner and owner ~= "" and owner or nil
+  return columns.derive(columns.PARTITION, self, key)
 end
 
 -- For each record or assignment, the names of the fields that the user has added. A command's table would hide them.
@@ -56,9 +56,15 @@ local function mark_assignment(value)
   return value
 end
 
--- Gives `leader` to a command's result that is an assignment, or to those in its list.
+local Member = { __index = function(self, key) return columns.derive(columns.MEMBER, self, key) end }
+
+-- Gives the fields of its columns to a command's result that is a member or an assignment, or to those in its list.
+---@param verb table
 ---@param value any
-function records.mark_assignments(value)
+function records.mark_result(verb, value)
+  if verb.name == "members get" then
+    setmetatable(value, Member)
+  end
   mark_assignment(value)
   for _, item in ipairs(type(value) == "table" and value or {}) do
     mark_assignment(item)
@@ -67,11 +73,32 @@ end
 
 -- ---- records ----
 
+local COLUMNS_OF = { members = columns.MEMBER, topics = columns.TOPIC, assignments = columns.PARTITION }
+
+-- The columns of a record or an assignment.
+---@param value any
+---@return veena.Column[]
+function records.columns(value)
+  local metatable = getmetatable(value)
+  if metatable == Record then
+    return COLUMNS_OF[value.plural]
+  elseif metatable == Assignment then
+    return columns.PARTITION
+  elseif metatable == Member then
+    return columns.MEMBER
+  end
+  return {}
+end
+
 -- A field hides a method of the same name; `call` still reaches the method.
 ---@param key any
 ---@return any
 function Record.__index(self, key)
-  local value = rawget(self, "record")[key]
+  local record = rawget(self, "record")
+  local value = record[key]
+  if value == nil then
+    value = columns.derive(COLUMNS_OF[rawget(self, "plural")], record, key)
+  end
   if value ~= nil then
     return value
   end

@@ -75,6 +75,7 @@ end
 ---@param verb table
 ---@param result any
 ---@param is_read boolean the command has changed nothing
+---@return table[]? list the records that it prints as rows
 function rows.mark(verb, result, is_read)
   if type(result) ~= "table" then
     return
@@ -97,6 +98,7 @@ function rows.mark(verb, result, is_read)
   if list[1] and list ~= result then
     expose(result, list)
   end
+  return list
 end
 
 return rows

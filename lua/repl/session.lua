@@ -33,8 +33,8 @@ end
 ---@param global table
 ---@return table session
 function sessions.new(global)
-  local session = { client = client.new(global), global = global, locals = locals.new() }
-  local builtins = {}
+  local session = { client = client.new(global), global = global, locals = locals.new(), builtins = {} }
+  local builtins = session.builtins
 
   -- The options of one line apply to that line only.
   ---@param flags table

@@ -102,7 +102,7 @@ describe("the console", function()
 			for typed, rest in pairs {
 				["status().applied"] = "_index", ["print(status().members.dra"] = "ining", ["m[1].tags.r"] = "ack",
 				["m[#m].vo"] = "ter", ["first_t"] = "opic", ["first_topic:assignments()[1].lea"] = "der",
-				['assignments"orders"[1].condition.s'] = "tate", ['member("b1").stat'] = "us",
+				['assignments"orders"[1].condition.s'] = "tate", ['member("b1").statu'] = "s",
 				["cluster():lack"] = "ing", ['topics.alter("orders", { dry'] = "_run", ['moves.set("orders/0", "b'] = "1",
 				["first_topic.name:upp"] = "er", ["status() -- stat"] = "", ["nothing.he"] = "",
 			} do

@@ -1,0 +1,85 @@
+-- At the prompt, let what a command prints under a name be read under that name, as in `decisions()[1].at`.
+--
+-- The command's own printer runs in silence to find the cell, so there is no second list of its columns. Scripts and
+-- the commands themselves still see nil for a field that the API has left out.
+
+local output = require "veena.output"
+local terminal = require "veena.terminal"
+
+local printed = {}
+
+-- These cells stand for a field that is absent, which must stay false in a condition.
+local IS_PLACEHOLDER = { [""] = true, ["-"] = true, none = true }
+
+local function do_nothing() end
+
+---Returns the first cell under each title or label that `tell` prints, by its name as a field.
+---@param tell function
+---@return table<string, any>
+local function read_cells(tell)
+  local cells = {}
+  local function add(title, cell)
+    local name = title:lower():gsub("%W", "_")
+    if cells[name] == nil and cell and not IS_PLACEHOLDER[cell] then
+      cells[name] = cell
+    end
+  end
+  local _ <close> = terminal.override(output, "table", function(titles, rows)
+    for i, title in ipairs(rows[1] and not rows[2] and titles or {}) do
+      add(title, rows[1][i])
+    end
+  end)
+  local _ <close> = terminal.override(output, "facts", function(facts)
+    for _, fact in ipairs(facts) do
+      add(fact[1], fact[2])
+    end
+  end)
+  local _ <close> = terminal.override(io, "stderr", { write = do_nothing })
+  terminal.capture(tell)
+  return cells
+end
+
+---Prints the list with only one of its records, since a printer may sort or group the rows.
+---@type fun(tell: function, list: table[], record: table): table<string, any>
+local function read_row(tell, list, record)
+  local saved = table.move(list, 1, #list, 1, {})
+  table.move({ record }, 1, #saved, 1, list)
+  local cells = read_cells(tell)
+  table.move(saved, 1, #saved, 1, list)
+  return cells
+end
+
+---Gives the table the cells that `read` returns, for the code that was typed at the prompt.
+---@type fun(value: table, read: fun(): table<string, any>)
+local function add_cells(value, read)
+  local metatable = getmetatable(value) or {}
+  local index = metatable.__index
+  local cells
+  function metatable.__index(self, key)
+    if type(key) ~= "string" or debug.getinfo(2, "S").source ~= "=input" then
+      return index and index(self, key)
+    end
+    cells = cells or read()
+    return cells[key]
+  end
+  setmetatable(value, metatable)
+end
+
+---@param result any that of a command which has changed nothing
+---@param list table[] the part of it that prints as rows
+---@param tell function prints it
+function printed.add_fields(result, list, tell)
+  if type(result) ~= "table" then
+    return
+  end
+  if list ~= result and (list[1] or not getmetatable(result)) then
+    add_cells(result, function() return read_cells(tell) end)
+  end
+  for _, record in ipairs(list) do
+    if type(record) == "table" and not getmetatable(record) then
+      add_cells(record, function() return read_row(tell, list, record) end)
+    end
+  end
+end
+
+return printed

@@ -1,0 +1,132 @@
+-- What an operator would naturally type must work, or say why not: printed names as fields, variables that are named
+-- like functions, Tab, and help for a setting.
+
+local Fleet = require "cluster.fleet"
+local harness = require "cluster.harness"
+local shell = require "cluster.shell"
+local with_screen = require "cluster.screen"
+
+local ONE = { nodes = 1 }
+
+describe("the REPL", function()
+	harness.case("has a field for each column of a member, a topic and a partition", ONE, function(c)
+		local sh = shell(c)
+		sh:ok("veena topics create orders && veena topics create jobs --stateless && veena settings set max_moves=0")
+		Fleet.build(c):add_broker("b1", { tags = { rack = "a" } })
+		sh:ok("veena members cordon b1")
+		local function evaluate(text) return sh:ok(("veena -e 'return %s'"):format(text)) end
+		assert.equal("cordoned\n0\nup\nleader\n3\n", evaluate('member("b1").state, members.get("b1").leaders, ' ..
+			'member("n1").state, members()[2].raft, members()[2].leaders'))
+		assert.equal("1\n1\n3\ntrue\n", evaluate('topic("orders").min_in_sync, topics()[2].replicas, ' ..
+			'topic("jobs").shards, topic("jobs").min_in_sync == nil'))
+		assert.equal("n1\nn1\n1\nplaced\n", evaluate('assignments("orders")[1].leader, leader("orders/0").worker, ' ..
+			'topic("orders"):assignments()[2].shard, assignments("orders")[1].state'))
+		for expression, command in pairs { ['member("n1")'] = "members get n1", ['topic("orders")'] = "topics get orders" } do
+			for label in ("\n" .. sh:ok("veena --style terminal " .. command):gsub("\n\n.*", "")):gmatch("\n(%l[%l ]-)  ") do
+				assert.equal("true\n", evaluate(("%s.%s ~= nil"):format(expression, (label:gsub(" ", "_")))), label)
+			end
+		end
+		assert.not_matches("min_in_sync", evaluate('topics.get("orders")') .. sh:ok([[veena --json -e 'topic("orders")']]))
+		assert.equal("nil\n", evaluate('(function() for k in pairs(member("n1")) do if k == "raft" then return k end end ' ..
+			'return "nil" end)()'))
+	end)
+
+	harness.case("reads other printed names at the prompt, and notes a slip", ONE, function(c)
+		shell(c):ok("veena topics create orders")
+		with_screen(c, 120, 40, function(s)
+			assert.matches("^127%.0%.0%.1:%d+$", s:run('route("orders", "k").address'))
+			assert.matches("^round robin", s:run('why("orders")[2].why'))
+			assert.matches("^round robin", s:run('why("orders/0").why'))
+			assert.equal("true", s:run('why("orders")[1].blocked_by == nil'))
+			assert.equal("n1\nn1", s:run("status().node, stats()[1].member"))
+			assert.matches("note: a partition's field `state` is never \"offline\"",
+				s:run('assignments()[1].state == "offline"'))
+			assert.equal("false", s:run('assignments()[1].condition.state == "offline"'))
+		end)
+	end)
+
+	harness.case("says which function a variable hides, and gives it back", ONE, function(c)
+		local sh = shell(c)
+		with_screen(c, 120, 40, function(s)
+			for name, assignment in pairs { members = "members = members()", topics = "local topics = topics()" } do
+				assert.matches(("hides the function %s(); `%s = nil` brings it back"):format(name, name), s:run(assignment),
+					1, true)
+				assert.matches("^%d$", s:run("#" .. name))
+				s:run(name .. " = nil")
+				assert.matches("^%d$", s:run(("#%s.list()"):format(name)))
+			end
+		end)
+		assert.equal("1\n", sh:ok("veena -e 'members = members() return #members'"))
+	end)
+
+	harness.case("completes parameters, settings and the values of options", ONE, function(c)
+		local sh = shell(c)
+		sh:write("mine.lua", '--!veena 2\nreturn { params = { my_limit = 1 }, plan = function() return {} end }')
+		local function complete(line) return (sh:ok(("veena __complete 'veena %s'"):format(line)):gsub("\n", " ")) end
+		for line, expected in pairs {
+			["policy set rebalance repl"] = "replace_dead_after_s= ", ["settings set max_m"] = "max_moves= ",
+			["simulate --set tol"] = "tolerance= ", ["health --ignore unplaced,few_v"] = "unplaced,few_voters ",
+			["assignments --state=of"] = "offline ", ["members --state do"] = "down ", ["help failo"] = "failover_after_s ",
+			["simulate --brokers copy"] = "copy_rate= ", ["policy check --property ans"] = "answers ",
+			["moves set t/0 n1 --from "] = "n1 ",
+		} do
+			assert.equal(expected, complete(line), line)
+		end
+		for _, line in ipairs { "assignments --state ", "assignments --health ", "members --state ", "topics --role ",
+			"health --scope " } do
+			for word in assert(complete(line):match(".+")):gmatch("%S+") do
+				sh:ok("veena " .. line .. word)
+			end
+		end
+		with_screen(c, 120, 40, function(s)
+			for typed, rest in pairs { ['assignments{ state = "of'] = "fline", ["settings.set{ max_m"] = "oves",
+				['policy.set("rebalance", { tol'] = "erance", ['policy.set("rebalance", "tol'] = "erance=",
+				['help"failo'] = "ver_after_s", ["members()[1].hea"] = "rtbeat" } do
+				s:clear()
+				s:type(typed)
+				s:keys("Tab")
+				s:type("|")
+				s:wait(typed .. rest .. "|")
+				s:interrupt()
+			end
+		end)
+		sh:ok("veena --yes policy push rebalance mine.lua")
+		assert.equal("my_limit= ", complete "policy set rebalance ")
+	end)
+end)
+
+describe("the command", function()
+	harness.case("explains every setting and built-in parameter", ONE, function(c)
+		local sh = shell(c)
+		for name in pairs(c.nodes[1]:get("/v1/settings", 200).json) do
+			sh:ok("veena help " .. name, name .. ": a setting")
+		end
+		for _, kind in ipairs { "layout", "rebalance", "liveness", "schema" } do
+			for name in assert(sh:ok(("veena __complete 'veena policy set %s '"):format(kind)):match(".+")):gmatch("(%S+)=") do
+				assert.matches(("%s: a parameter of the %s policy"):format(name, kind), sh:ok("veena help " .. name), 1, true)
+			end
+		end
+		assert.matches("^dead_after_s: a setting\n.*Default: 30%. Range: 1 to 86400%.", sh:ok("veena help dead_after_s"))
+		assert.matches("did you mean max_moves", sh:exits(2, "veena help max_move 2>&1"))
+	end)
+
+	harness.case("shows a limit that is off as off, on a terminal", ONE, function(c)
+		local sh = shell(c)
+		assert.matches("replica_lag +off\n.*max_copy_rate +off\n", sh:ok("veena --style terminal settings"))
+		assert.matches("replica_lag +4096\n.*max_copy_rate +0\n", sh:ok("veena settings"))
+		assert.equal("4096\n", sh:ok("veena --style terminal settings get replica_lag"))
+		assert.matches("replica_lag +4096\n", sh:ok("veena --style terminal settings set replica_lag=4096"))
+		assert.matches("replica_lag +off\n", sh:ok("veena --style terminal settings set replica_lag="))
+	end)
+
+	harness.case("names the fault of a layout that keeps a topic unplaced", ONE, function(c)
+		local sh = shell(c)
+		sh:write("layout.lua", [[--!veena 2
+			return require("shipped.layout").with{ name = "mine", forbids = function(_, p)
+				while p.topic == "endless" do end
+				return false
+			end }]])
+		sh:ok("veena --yes policy push layout layout.lua && veena topics create endless")
+		assert.matches("the layout policy %(pushed%) failed: layout.lua:3: budget", sh:ok("veena why endless"))
+	end)
+end)

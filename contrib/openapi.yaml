@@ -3287,7 +3287,7 @@ paths:
     get:
       operationId: topic_routes
       summary: "Get the leader, address and epoch of each partition"
-      description: "Permission: topic owner, or any grant on it."
+      description: "To find the shard or partition of a key, take the unsigned CRC-32 of the key's UTF-8 bytes, as in zlib, modulo the number of routes. Test values: `123456789` has the CRC cbf43926 and belongs to shard 2 of 12, and `größe` has 5bd3a989 and belongs to shard 5 of 12. Permission: topic owner, or any grant on it."
       parameters:
         - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
         - { $ref: "#/components/parameters/min_index" }

@@ -11,6 +11,12 @@ local GRANTS = {
 	NONE = "none", ANY = "any user", READ = "topic owner, or any grant on it", CREATE = "create",
 	MANAGE = "topic owner", MEMBER = "member", OBSERVE = "observe or member", ADMIN = "admin", WORK = "work",
 }
+-- What an operation's description has before its permission.
+local NOTES = {
+	TOPIC_ROUTES = "To find the shard or partition of a key, take the unsigned CRC-32 of the key's UTF-8 bytes, as in "
+		.. "zlib, modulo the number of routes. Test values: `123456789` has the CRC cbf43926 and belongs to shard 2 of 12, "
+		.. "and `größe` has 5bd3a989 and belongs to shard 5 of 12. ",
+}
 local STATUSES = {
 	["200"] = "OK", ["201"] = "Created", ["202"] = "Accepted", ["204"] = "Done", ["501"] = "Not supported",
 	["503"] = "Unavailable",
@@ -168,7 +174,7 @@ for _, op in ipairs(tables.operations) do
 	paths[op.path][op.method:lower()] = {
 		operationId = op.name:lower(),
 		summary = op.summary,
-		description = ("Permission: %s."):format(assert(GRANTS[op.grant], op.grant))
+		description = (NOTES[op.name] or "") .. ("Permission: %s."):format(assert(GRANTS[op.grant], op.grant))
 			.. ((op.WRITE or op.LEADER) and " Any node forwards this request to the leader." or ""),
 		tags = { op.path:match("^/v1/cluster/(%w+)") or op.path:match("^/v1/(%w+)") or "health" },
 		security = op.grant == "NONE" and yaml.EMPTY_LIST or nil,

@@ -23,10 +23,11 @@ COMPAT_DEBS := python3-eventlet python3-gevent
 SITE_DEBS := mkdocs
 # `make check`
 CHECK_DEBS := git tmux lua-check strace systemd procps iproute2 zsh $(REDIS_DEBS) $(GO_DEBS) python3-pip \
-	python3-setuptools python3-wheel lmdb-utils
+	python3-setuptools python3-wheel lmdb-utils nodejs
 # `make check-extended` and `make faults`, in addition
 EXTENDED_DEBS = valgrind chromium chromium-driver fonts-dejavu-core clang-format clang-tidy shellcheck spin \
-	python3-yaml nginx-light haproxy go-staticcheck flake8 mypy python3-psycopg $(JOURNEY_DEBS) $(COMPAT_DEBS) $(SITE_DEBS)
+	python3-yaml nginx-light haproxy go-staticcheck flake8 mypy python3-psycopg npm $(JOURNEY_DEBS) $(COMPAT_DEBS) \
+	$(SITE_DEBS)
 # `make lint` and `make faults`, in addition
 ANALYZER_DEBS := cppcheck
 FUZZ_DEBS := clang libclang-rt-dev libcmocka-dev

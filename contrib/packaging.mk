@@ -25,14 +25,14 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	install -m 644 $(B)/veenad.8 $(TO)/share/man/man8
 	install -D -m 644 $(B)/lib/veena/spec.so $(TO)/lib/lua/5.4/veena/spec.so
 	set -e; for f in $(POLICY_FILES) contrib/redis/*.lua contrib/datanode/*.lua $(GO_FILES) contrib/go/cmd/*/*.lua \
-		contrib/go/README.md contrib/python/README.md \
+		contrib/go/README.md contrib/python/README.md $(filter contrib/node/%,$(FILES)) \
 		$(filter-out %.pyc,$(filter contrib/workers/% contrib/python/veena/% %/example.py %/pyproject.toml,$(FILES))); do \
 		install -D -m 644 $$f $(TO)/share/veena/$$f; done
 	install -m 644 README.md LICENSE $(filter-out %/README.md %.mk %.lua,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
 	set -e; for f in $$(find docs -type f); do install -D -m 644 $$f $(TO)/share/doc/veena/$$f; done
 	cp -RL --no-preserve=mode contrib/helm $(TO)/share/veena/contrib && chmod -R a+rX $(TO)/share/veena/contrib/helm
 	install -m 755 contrib/three-nodes $(TO)/share/doc/veena
-	chmod 755 $(TO)/share/veena/contrib/workers/*/*.py
+	chmod 755 $(TO)/share/veena/contrib/workers/*/*.py $(TO)/share/veena/contrib/workers/haproxy-config
 	sed -i 's,(\.\./docs/,(docs/,g' $(TO)/share/doc/veena/CHANGELOG.md
 	set -e; for unit in veenad@.service veena-redis@.service veena-worker@.service; do \
 		sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|g) \
@@ -41,7 +41,8 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	$(LUA) contrib/install-manual.lua $(TO)/share/doc/veena README.md $$(find docs -name '*.md')
 	sed -i 's,(\.\./docs/,(../../doc/veena/docs/,g' $(TO)/share/veena/policies/README.md
 	sed -i 's,(\.\./\.\./docs/,(../../../doc/veena/docs/,g' $(TO)/share/veena/policies/engine/README.md \
-		$(TO)/share/veena/contrib/go/README.md $(TO)/share/veena/contrib/python/README.md
+		$(TO)/share/veena/contrib/go/README.md $(TO)/share/veena/contrib/python/README.md \
+		$(TO)/share/veena/contrib/node/README.md
 	install -m 644 contrib/systemd/veena.sysusers $(TO)/lib/sysusers.d/veena.conf
 	install -m 644 contrib/systemd/veena.tmpfiles $(TO)/lib/tmpfiles.d/veena.conf
 	$(B)/veena completion bash >$(TO)/share/bash-completion/completions/veena

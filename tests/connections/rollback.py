@@ -16,6 +16,7 @@ WORKERS = {
     "lua": [VEENA, "worker", "--topic", "jobs", "--ready-check", 'test ! -e "$DIR/stopped"', "--", "sh", "-c",
             """trap 'touch "$DIR/stopped"; exit' TERM; echo started; while :; do sleep 0.1; done"""],
     "go": [*DRIVERS["go"], "jobs", "reports-running"],
+    "node": [*DRIVERS["node"], "jobs"],
     "python": [sys.executable, "-Buc",
                "import veena; veena.Worker('jobs', lambda _, run: (print('started'), run.sleep())).run()"],
 }

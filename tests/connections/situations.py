@@ -13,6 +13,7 @@ import contextlib
 import multiprocessing
 import os
 import pathlib
+import shutil
 import signal
 import socket
 import ssl
@@ -25,11 +26,13 @@ from mock import Mock
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 VEENA = os.getenv("VEENA", "build/veena")
+NODE = shutil.which(os.getenv("NODE", "node")) or "node"  # A driver's environment has no PATH.
 DRIVERS = {
     "command": [VEENA, "--timeout", "8s", "run", HERE + "/driver.lua"],
     "lua": [VEENA, "run", HERE + "/driver.lua", "library"],
     "go": [os.path.dirname(VEENA) + "/connections-driver"],
     "python": [sys.executable, "-B", HERE + "/driver.py"],
+    "node": [NODE, HERE + "/driver.mjs"],
 }
 SITUATIONS = {}
 

@@ -46,7 +46,7 @@ lint-js:
 	$(call if_installed,$(NPM_BIN)/eslint,$(NPM_BIN)/eslint -c tests/lint/eslint.config.mjs \
 		$(filter %.js %.mjs,$(NEW_FILES)))
 lint-js-types:
-	$(call if_installed,$(NPM_BIN)/tsc,$(NPM_BIN)/tsc -p tests/lint)
+	$(call if_installed,$(NPM_BIN)/tsc,$(NPM_BIN)/tsc -p tests/lint && $(NPM_BIN)/tsc -p tests/lint/tsconfig.node.json)
 
 # Debian's interpreter, because another one in PATH would not find Debian's packages.
 PYTHON ?= /usr/bin/python3

@@ -47,7 +47,7 @@ describe("every client", function()
 	lazy_teardown(function() c:close() end)
 
 	local function run(name, tags)
-		local clients = tags:find("members") and "lua,go,python" or "lua,go,python,command"
+		local clients = tags:find("members") and "lua,go,python,node" or "lua,go,python,node,command"
 		local argv = append(append({}, tags:find("network") and NETWORK or {}), SITUATIONS)
 		append(argv, { c.dir, tags:find("python") and "python" or clients, name })
 		argv.out = ("%s/%s.log"):format(c.dir, name)
@@ -68,7 +68,7 @@ end)
 
 describe("a worker whose server was rolled back", function()
 	for _, row in ipairs { "lua unknown_field", "go unknown_field", "python unknown_field", "lua held_back",
-		"go held_back", "python held_back", "lua bad_field" } do
+		"go held_back", "python held_back", "node unknown_field", "node held_back", "lua bad_field" } do
 		local client, code = row:match("(%S+) (%S+)")
 		harness.case(("omits what is rejected with %s, in %s #extended"):format(code, client), { nodes = 0 }, function(c)
 			local log = c.dir .. "/rollback.log"

@@ -49,6 +49,9 @@ local KINDS = {
 	["python-worker"] = function(_, id)
 		return { "/usr/bin/python3", "-B", "-c", PYTHON_WORKER, id }
 	end,
+	["node-worker"] = function(_, id)
+		return { os.getenv("NODE") or "node", "tests/connections/driver.mjs", id }
+	end,
 }
 
 local function start_members(c, url, learning_modes)

@@ -93,9 +93,10 @@ describe("the earlier release's", function()
 			{ VEENA, "worker", "--topic", "jobs", "--", "sleep", "infinity" },
 			{ VEENA:match("^(.*/)") .. "example-worker" },
 			{ "/usr/bin/python3", "-B", "contrib/python/example.py" },
+			{ os.getenv("NODE") or "node", "contrib/node/example.mjs" },
 		}
 		local function await_shards_on_all_workers()
-			node:post("/v1/topics", { name = "jobs", partitions = 3, stateless = true }, 201)
+			node:post("/v1/topics", { name = "jobs", partitions = #workers, stateless = true }, 201)
 			eventually(60000, "each worker runs a shard", function()
 				local owners = {}
 				for _, route in ipairs(node:get("/v1/topics/jobs/routes", 200).json.routes) do

@@ -8,6 +8,7 @@ local PYTHON = "contrib/python/example.py"
 local NO_CLUSTER = { nodes = 1, start = false }
 local WORKERS = {
 	{ "the Python example", "/usr/bin/python3 -B " .. PYTHON },
+	{ "the Node example", (os.getenv("NODE") or "node") .. " contrib/node/example.mjs" },
 	{ "veena worker", VEENA .. " worker --topic jobs -- tests/workers/probe" },
 	{ "the Go example", VEENA:match("^(.*/)") .. "example-worker" },
 	{ "the single Python file", "/usr/bin/python3 contrib/workers/worker.py" },
@@ -66,7 +67,7 @@ local function expect_pass(wait)
 end
 
 describe("the conformance tester for workers", function()
-	for _, worker in ipairs(harness.scaled({ WORKERS[1] }, WORKERS)) do
+	for _, worker in ipairs(harness.scaled({ WORKERS[1], WORKERS[2] }, WORKERS)) do
 		harness.case("passes " .. worker[1], NO_CLUSTER, function(c)
 			expect_pass(start(c, worker[2], table.unpack(harness.scaled({ "--scenario", "rollout" }, { "--jobs", "2" }))))
 			for _ in ipairs(harness.scaled({}, { true })) do

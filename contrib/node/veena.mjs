@@ -1,0 +1,1693 @@
+// The veena client for Node 18 and later. It runs a worker's shards, and finds the shard of a key.
+//
+// The file has four parts, each of which uses only those before it: connections, the client, routes and the worker.
+// The first two follow "Connecting to the servers" in docs/reference/protocol.md. The rule numbers of the last part are
+// those of docs/reference/workers.md.
+
+import { X509Certificate } from "node:crypto";
+import dns from "node:dns/promises";
+import { once, setMaxListeners } from "node:events";
+import fs from "node:fs";
+import http from "node:http";
+import https from "node:https";
+import net from "node:net";
+import os from "node:os";
+import timers from "node:timers/promises";
+import tls from "node:tls";
+import { inspect } from "node:util";
+
+const DEFAULT_URL = "http://127.0.0.1:7942";
+const TIMEOUT_MS = 3000;
+const RETRY_MS = 100;
+const REFUSED_RETRY_MS = 1000;
+
+/** A failed request. docs/reference/errors.md lists the codes. */
+export class VeenaError extends Error {
+  /**
+   * @param {string} message
+   * @param {string} [code] With "bad_response", the request has succeeded, but its response is not JSON.
+   * @param {number} [status] The HTTP status. It is undefined without a response from veena.
+   */
+  constructor(message, code = "unreachable", status = undefined) {
+    super(`${message} (${code})`);
+    this.name = "VeenaError";
+    this.code = code;
+    this.status = status;
+  }
+
+  /** Whether an operator has to act before the request can succeed. */
+  get isRefusal() {
+    return this.status !== undefined && this.status < 500 && this.status !== 412 && this.status !== 429;
+  }
+}
+
+/**
+ * Returns the error of a failed request, and throws any other, which is a bug.
+ * @param {unknown} error
+ */
+function asVeenaError(error) {
+  if (error instanceof VeenaError) return error;
+  throw error;
+}
+
+/** @param {unknown} error */
+function messageOf(error) {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/**
+ * Waits for that long, or until the signal aborts.
+ * @param {number} ms
+ * @param {AbortSignal} signal
+ */
+async function pause(ms, signal) {
+  await timers.setTimeout(Math.max(ms, 0), undefined, { signal }).catch(() => {});
+}
+
+/** Returns a controller whose signal may have many listeners without a warning of a leak. */
+function createSharedController() {
+  const controller = new AbortController();
+  setMaxListeners(Infinity, controller.signal);
+  return controller;
+}
+
+// ---- connections ----
+
+const LOOKUP_INTERVAL_MS = 10_000;
+const LOOKUP_WAIT_MS = 250; // After this, a client uses the last known addresses while the lookup goes on.
+const IDLE_MS = 30_000; // This is less than the server's limit for an idle connection.
+const SERVERS_MAX = 64;
+const SEARCH_MS = 1000;
+const PROBE_INTERVAL_MS = 250; // Behind a load balancer, another connection may reach another server.
+const LEARNED_DELAY_MS = 100; // These two give the other configured addresses a head start in a search.
+const FAILED_DELAY_MS = 200;
+
+const LOOPBACK = new net.BlockList();
+LOOPBACK.addSubnet("127.0.0.0", 8);
+LOOPBACK.addAddress("0.0.0.0");
+LOOPBACK.addSubnet("::", 127, "ipv6");
+
+/** @param {string} host */
+function isLoopbackHost(host) {
+  if (!net.isIP(host)) return `.${host}`.endsWith(".localhost");
+  return LOOPBACK.check(host, net.isIPv6(host) ? "ipv6" : "ipv4");
+}
+
+/** @param {URL} url */
+function hostOf(url) {
+  return url.hostname.replace(/^\[|\]$/g, "");
+}
+
+/** @param {URL} url */
+function portOf(url) {
+  if (url.port) return Number(url.port);
+  return url.protocol === "https:" ? 443 : 80;
+}
+
+/**
+ * Returns undefined unless the text is an HTTP or HTTPS URL. Its scheme is optional.
+ * @param {string} text
+ */
+function parseUrl(text) {
+  try {
+    const url = new URL(text.includes("://") ? text : `http://${text}`);
+    return ["http:", "https:"].includes(url.protocol) ? url : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Returns the proxy that the environment names for this URL, if there is one.
+ * @param {URL} url
+ */
+function findProxy(url) {
+  /** @param {string} name */
+  const read = (name) => process.env[name] ?? process.env[name.toUpperCase()] ?? "";
+  const name = url.protocol === "https:" ? "https_proxy" : "http_proxy";
+  const host = hostOf(url);
+  const exceptions = read("no_proxy").toLowerCase().match(/[^\s,]+/g) ?? [];
+  const isExcepted = exceptions.some((item) => {
+    return item === "*" || item === url.host || `.${host}`.endsWith(`.${item.replace(/^\./, "")}`);
+  });
+  if (!read(name) || isExcepted || isLoopbackHost(host)) return undefined;
+  const proxy = parseUrl(read(name));
+  if (proxy?.protocol !== "http:") throw new TypeError(`${name} must be a URL such as http://proxy:3128`);
+  return proxy;
+}
+
+/**
+ * @param {string} user
+ * @param {string} password
+ */
+function formatLogin(user, password) {
+  return `Basic ${Buffer.from(`${user}:${password}`).toString("base64")}`;
+}
+
+/** @param {URL} proxy */
+function proxyHeaders(proxy) {
+  if (!proxy.username) return {};
+  return { "Proxy-Authorization": formatLogin(decodeURIComponent(proxy.username), decodeURIComponent(proxy.password)) };
+}
+
+/** One URL, with the IP addresses of its host in the order to try. The last good ones are kept for a DNS outage. */
+class Server {
+  /** @type {Promise<void> | undefined} */
+  #lookup;
+  #lookedUpAt = -Infinity;
+
+  /**
+   * @param {URL} url
+   * @param {URL | undefined} proxy
+   */
+  constructor(url, proxy) {
+    this.url = url;
+    this.proxy = proxy;
+    this.host = hostOf(url);
+    this.port = portOf(url);
+    this.ips = net.isIP(this.host) ? [this.host] : [];
+    this.lookupProblem = "the lookup has timed out";
+  }
+
+  /** Resolves the host name in the background, unless that was done within `maxAgeMs`. */
+  refresh(maxAgeMs = LOOKUP_INTERVAL_MS) {
+    if (net.isIP(this.host) || this.proxy || this.#lookup || performance.now() - this.#lookedUpAt < maxAgeMs) return;
+    this.#lookedUpAt = performance.now();
+    this.#lookup = this.#lookUp();
+  }
+
+  async #lookUp() {
+    try {
+      const found = (await dns.lookup(this.host, { all: true })).map((entry) => entry.address);
+      // The known addresses keep their order, which records their failures.
+      this.ips = [...new Set([...this.ips.filter((ip) => found.includes(ip)), ...found])];
+    } catch (error) {
+      this.lookupProblem = messageOf(error);
+    }
+    this.#lookup = undefined;
+  }
+
+  /**
+   * Resolves the host name again, and waits for at most that long.
+   * @param {number} timeoutMs
+   */
+  async resolve(timeoutMs) {
+    this.refresh(0);
+    if (this.#lookup) await Promise.race([this.#lookup, timers.setTimeout(timeoutMs, undefined, { ref: false })]);
+  }
+
+  /** @param {string | undefined} ip */
+  tryFirst(ip) {
+    this.ips.sort((a, b) => Number(b === ip) - Number(a === ip));
+  }
+
+  /** @param {string | undefined} ip */
+  tryLast(ip) {
+    this.ips.sort((a, b) => Number(a === ip) - Number(b === ip));
+  }
+
+  isLoopback() {
+    return [this.host, ...this.ips].some(isLoopbackHost);
+  }
+
+  /**
+   * Returns whether the other server's URL has this server's port, and its name or one of its addresses.
+   * @param {Server} other
+   */
+  matches(other) {
+    return other.port === this.port && [this.host, ...this.ips].includes(other.host);
+  }
+}
+
+/**
+ * Returns a pool of connections to one server.
+ * @param {Server} server
+ * @param {tls.SecureContext | undefined} secureContext
+ * @returns {http.Agent}
+ */
+function createAgent(server, secureContext) {
+  const options = { keepAlive: true, timeout: IDLE_MS };
+  if (server.url.protocol === "http:") return new http.Agent(options);
+  const agent = new https.Agent({ ...options, secureContext });
+  const proxy = server.proxy;
+  if (!proxy) return agent;
+
+  /**
+   * @param {tls.ConnectionOptions} tlsOptions
+   * @param {(error: Error | null, socket?: tls.TLSSocket) => void} done
+   */
+  const createConnection = (tlsOptions, done) => {
+    const path = `${server.url.hostname}:${server.port}`;
+    const tunnel = http.request({ method: "CONNECT", host: hostOf(proxy), port: portOf(proxy), path, agent: false,
+      headers: { Host: path, ...proxyHeaders(proxy) }, timeout: TIMEOUT_MS });
+    tunnel.on("timeout", () => tunnel.destroy(new Error("the proxy does not respond")));
+    tunnel.on("error", done);
+    tunnel.on("connect", (response, socket) => {
+      if (response.statusCode === 200) {
+        done(null, tls.connect({ ...tlsOptions, socket }));
+      } else {
+        socket.destroy();
+        done(new Error(`the proxy responded with HTTP status ${response.statusCode}`));
+      }
+    });
+    tunnel.end();
+  };
+  return Object.assign(agent, { createConnection });
+}
+
+/**
+ * Closes a pool's idle connections now, and the others once their requests have ended.
+ * @param {http.Agent} agent
+ */
+function retireAgent(agent) {
+  agent.maxFreeSockets = 0;
+  for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
+}
+
+/**
+ * @typedef {object} Target Where one request goes.
+ * @property {Server} server
+ * @property {string | undefined} ip It is undefined behind a proxy, and if the host name has never been resolved.
+ * @property {http.Agent} agent
+ */
+
+/**
+ * @typedef {object} Message An HTTP request.
+ * @property {string} method
+ * @property {string} path
+ * @property {Record<string, string>} [headers]
+ * @property {string} [body]
+ */
+
+/**
+ * Sends a request once, and returns the response without reading its body. The signal closes the connection.
+ * @param {Target} target
+ * @param {Message} message
+ * @param {AbortSignal} signal
+ * @returns {Promise<http.IncomingMessage>}
+ */
+function send({ server, ip, agent }, message, signal) {
+  return new Promise((resolve, reject) => {
+    signal.throwIfAborted();
+    const { url, proxy } = server;
+    if (!ip && !proxy) throw new Error(`cannot resolve ${server.host}: ${server.lookupProblem}`);
+    const isTls = url.protocol === "https:";
+    const options = {
+      agent,
+      method: message.method,
+      host: ip ?? server.host,
+      port: server.port,
+      servername: net.isIP(server.host) ? "" : server.host, // The certificate must have this name, or else the IP.
+      path: url.pathname.replace(/\/+$/, "") + message.path,
+      headers: { Host: url.host, ...message.headers },
+    };
+    if (proxy && !isTls) {
+      options.host = hostOf(proxy);
+      options.port = portOf(proxy);
+      options.path = url.origin + options.path;
+      Object.assign(options.headers, proxyHeaders(proxy));
+    }
+    const request = (isTls ? https : http).request(options, resolve);
+    const cancel = () => {
+      reject(signal.reason);
+      request.destroy();
+    };
+    signal.addEventListener("abort", cancel);
+    request.on("close", () => signal.removeEventListener("abort", cancel));
+    request.on("error", reject);
+    request.end(message.body);
+  });
+}
+
+/** @param {http.IncomingMessage} response */
+async function readText(response) {
+  let text = "";
+  for await (const chunk of response.setEncoding("utf8")) text += chunk;
+  return text;
+}
+
+/** @param {http.IncomingMessage} response */
+function clusterOf(response) {
+  return String(response.headers["x-veena-cluster"] ?? "");
+}
+
+/**
+ * Sends no credentials, because the address may belong to another cluster by now.
+ * @param {Target} target
+ * @param {string} cluster
+ * @param {AbortSignal} signal
+ * @returns {Promise<"ready" | "unready" | "foreign" | "silent">}
+ */
+async function probe(target, cluster, signal) {
+  try {
+    const response = await send(target, { method: "GET", path: "/readyz" }, signal);
+    await readText(response);
+    await timers.setImmediate(); // The connection returns to its pool, where the next heartbeat finds it.
+    if (!response.headers["x-veena-node"] || clusterOf(response) !== cluster) return "foreign";
+    return response.statusCode === 200 ? "ready" : "unready";
+  } catch {
+    return "silent";
+  }
+}
+
+/**
+ * @typedef {object} Candidate An address that a search probes.
+ * @property {Server} server
+ * @property {string | undefined} ip
+ * @property {boolean} isLearned
+ * @property {number} delayMs
+ */
+
+/**
+ * Returns the first server that is ready, with its connection, or else the first of this cluster that has responded.
+ * A lease leaves time for only one timeout, so a worker probes the addresses together, not one after the other.
+ * @param {Candidate[]} candidates
+ * @param {string} cluster
+ * @param {tls.SecureContext | undefined} secureContext
+ * @returns {Promise<{candidate: Candidate, agent?: http.Agent} | undefined>}
+ */
+async function search(candidates, cluster, secureContext) {
+  const end = createSharedController();
+  const timer = setTimeout(() => end.abort(), SEARCH_MS);
+  const pending = new Set(candidates);
+  const firstDelayMs = Math.min(...candidates.map((candidate) => candidate.delayMs));
+  /** @type {{candidate: Candidate, agent?: http.Agent} | undefined} */
+  let best;
+
+  /** @param {Candidate} candidate */
+  async function probeOnce(candidate) {
+    const agent = createAgent(candidate.server, secureContext);
+    const outcome = await probe({ ...candidate, agent }, cluster, end.signal);
+    if (outcome === "ready" && !end.signal.aborted) {
+      best = { candidate, agent };
+      end.abort();
+      return;
+    }
+    agent.destroy();
+    if (outcome === "unready") best ??= { candidate };
+    if (outcome !== "silent" || candidate.isLearned) pending.delete(candidate);
+    if (pending.size === 0) end.abort();
+  }
+
+  await Promise.all(candidates.map(async (candidate) => {
+    await pause(candidate.delayMs - firstDelayMs, end.signal);
+    while (pending.has(candidate) && !end.signal.aborted) {
+      void probeOnce(candidate);
+      await pause(candidate.isLearned ? SEARCH_MS : PROBE_INTERVAL_MS, end.signal);
+    }
+  }));
+  clearTimeout(timer);
+  return best;
+}
+
+/** Chooses the server for each request, and keeps the connections. */
+class Servers {
+  /** Counts the servers that were given up. Requests that were in flight together count as one failure. */
+  generation = 0;
+  /** Whether every address of the last list of servers is usable. */
+  learnsAll = false;
+  /**
+   * The open watches, which follow the other requests to the next server.
+   * @type {Set<AbortController>}
+   */
+  streams = new Set();
+
+  #configured;
+  #mayLearn;
+  #position = 0; // among the configured servers
+  /** @type {Server[]} */
+  #listed = []; // the last list, without the configured servers
+  /** @type {Server | undefined} */
+  #learnedInUse;
+  #hasList = false;
+  #wasListed = false; // A configured address has been in a list.
+  /** @type {string | undefined} */
+  #cluster; // Only a member knows it, from its registration or heartbeat.
+  /** @type {Promise<void> | undefined} */
+  #recovery;
+  #nextSearchAt = 0;
+  /** @type {Map<string, http.Agent>} */
+  #agents = new Map();
+  /** @type {tls.SecureContext | undefined} */
+  #secureContext;
+
+  /**
+   * @param {URL[]} urls
+   * @param {boolean} mayLearn
+   */
+  constructor(urls, mayLearn) {
+    this.#configured = urls.map((url) => new Server(url, findProxy(url)));
+    this.#mayLearn = mayLearn;
+  }
+
+  /** @param {tls.SecureContext} secureContext */
+  trust(secureContext) {
+    this.#secureContext = secureContext;
+    this.#retireAgents();
+  }
+
+  /** Returns how many requests it takes to try every configured address. */
+  count() {
+    return this.#configured.length * Math.max(1, ...this.#configured.map((server) => server.ips.length));
+  }
+
+  /** Returns whether the address in use may be a load balancer's. */
+  mayBeBalanced() {
+    return this.#hasList && !this.#wasListed && !this.#learnedInUse;
+  }
+
+  /**
+   * Returns where the next request goes, once a search has ended.
+   * @param {boolean} keepsLease
+   * @param {number} timeoutMs
+   * @returns {Promise<Target & {generation: number}>}
+   */
+  async pick(keepsLease, timeoutMs) {
+    for (const server of [...this.#configured, ...this.#listed]) server.refresh();
+    while (this.#recovery) await this.#recovery;
+    const server = this.#current();
+    const generation = this.generation;
+    if (server.ips.length === 0) await server.resolve(timeoutMs);
+    const key = Servers.#agentKey(server, keepsLease);
+    const agent = this.#agents.get(key) ?? createAgent(server, this.#secureContext);
+    this.#agents.set(key, agent);
+    return { server, ip: server.ips[0], agent, generation };
+  }
+
+  /**
+   * Decides from a request's error where the next request goes.
+   * @param {Target & {generation: number}} target
+   * @param {VeenaError} error
+   */
+  noteFailure(target, error) {
+    if (target.generation !== this.generation) return;
+    const isUnusable = ["no_leader", "not_ready", "stale", "stopped", "other_cluster"].includes(error.code);
+    if (error.status === undefined || isUnusable) {
+      this.generation += 1;
+      this.#retireAgents();
+      for (const stream of this.streams) stream.abort(new Error("another request to this server has failed"));
+      this.#advance();
+      this.#recover(target);
+    } else if ((error.status >= 500 || error.status === 401) && target.server === this.#current()) {
+      // The connections stay open, to spare an overloaded server the handshakes.
+      const wasLearned = this.#learnedInUse !== undefined;
+      this.#advance();
+      if (wasLearned) this.#recover(target); // The configured servers may be gone.
+    }
+  }
+
+  /**
+   * Takes the field `servers` of the response to a registration or heartbeat. Older servers do not send it.
+   * @param {string} cluster
+   * @param {unknown} addresses
+   */
+  learn(cluster, addresses) {
+    this.#cluster = cluster;
+    if (!Array.isArray(addresses)) return;
+    const parsed = addresses.slice(0, SERVERS_MAX).map((address) => this.#parseListed(String(address)));
+    const valid = parsed.flatMap((server) => server ?? []);
+    const others = valid.filter((server) => !this.#configured.some((own) => own.matches(server)));
+    this.#hasList = true;
+    this.#wasListed ||= others.length < valid.length;
+    // Without certificates, nothing else shows that these addresses mean the same on this worker's network.
+    const isTrusted = this.#mayLearn && (this.#usesTls() || this.#wasListed);
+    this.#listed = isTrusted ? others : [];
+    this.learnsAll = isTrusted && valid.length === parsed.length && others.every((server) => this.#mayUse(server));
+  }
+
+  /**
+   * Heartbeats have their own connections, so that they stay on the one that a search has found.
+   * @param {Server} server
+   * @param {boolean} keepsLease
+   */
+  static #agentKey(server, keepsLease) {
+    return `${server.url.href} ${keepsLease}`;
+  }
+
+  #current() {
+    return this.#learnedInUse ?? this.#configured[this.#position];
+  }
+
+  #advance() {
+    this.#position = (this.#position + 1) % this.#configured.length;
+    this.#learnedInUse = undefined;
+  }
+
+  #retireAgents() {
+    this.#agents.forEach(retireAgent);
+    this.#agents.clear();
+  }
+
+  #usesTls() {
+    return this.#configured.some((server) => server.url.protocol === "https:");
+  }
+
+  /** @param {Server} learned */
+  #mayUse(learned) {
+    return !learned.isLoopback() || this.#configured.some((server) => server.isLoopback());
+  }
+
+  /** @param {string} address */
+  #parseListed(address) {
+    if (!/^([\w.-]+|\[[0-9a-f:.]+\]):[1-9]\d*$/i.test(address)) return undefined;
+    const url = parseUrl(`${this.#usesTls() ? "https" : "http"}://${address}`);
+    if (!url) return undefined;
+    // no_proxy can name only the addresses that the user knows, so learned ones follow those.
+    const proxy = this.#configured.some((server) => server.proxy) ? findProxy(url) : undefined;
+    return this.#listed.find((server) => server.url.href === url.href) ?? new Server(url, proxy);
+  }
+
+  /** @param {Target} failed */
+  #recover(failed) {
+    this.#recovery ??= this.#findServer(failed).finally(() => {
+      this.#recovery = undefined;
+    });
+  }
+
+  /** @param {Target} failed */
+  async #findServer(failed) {
+    await failed.server.resolve(LOOKUP_WAIT_MS);
+    failed.server.tryLast(failed.ip);
+    if (this.#cluster === undefined || performance.now() < this.#nextSearchAt) return;
+
+    const found = await search(this.#listCandidates(failed), this.#cluster, this.#secureContext);
+    if (!found?.agent) this.#nextSearchAt = performance.now() + SEARCH_MS;
+    if (!found) return;
+    const { server, ip, isLearned } = found.candidate;
+    server.tryFirst(ip);
+    if (isLearned) {
+      this.#learnedInUse = server;
+    } else {
+      this.#position = this.#configured.indexOf(server);
+    }
+    if (found.agent) this.#agents.set(Servers.#agentKey(server, true), found.agent);
+  }
+
+  /** @param {Target} failed */
+  #listCandidates(failed) {
+    /** @type {Candidate[]} */
+    const candidates = [];
+    for (const server of [...this.#configured, ...this.#listed.filter((learned) => this.#mayUse(learned))]) {
+      const isLearned = !this.#configured.includes(server);
+      for (const ip of server.ips.length > 0 ? server.ips : [undefined]) {
+        let delayMs = isLearned ? LEARNED_DELAY_MS : 0;
+        if (server === failed.server && ip === failed.ip) delayMs = FAILED_DELAY_MS;
+        candidates.push({ server, ip, isLearned, delayMs });
+      }
+    }
+    return candidates;
+  }
+}
+
+// ---- the client ----
+
+const HEDGED_SENDS = 6; // within one timeout
+
+// OpenSSL's trust settings for a certificate, in DER: "trusted to authenticate TLS servers".
+const TRUSTED_FOR_SERVERS = Buffer.from("300c300a06082b06010505070301", "hex");
+
+/**
+ * Trusts only these certificates. Node 18 has no option to accept an intermediate CA without its root, as veena's
+ * servers do. OpenSSL accepts one that is a TRUSTED CERTIFICATE, so each certificate is rewritten in that form.
+ * @param {string} path
+ * @param {string} pem
+ */
+function createSecureContext(path, pem) {
+  const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
+  if (!blocks) throw new TypeError(`${path} does not hold PEM certificates`);
+  const ca = blocks.map((block) => {
+    const der = Buffer.concat([new X509Certificate(block).raw, TRUSTED_FOR_SERVERS]);
+    const lines = der.toString("base64").match(/.{1,64}/g) ?? [];
+    return ["-----BEGIN TRUSTED CERTIFICATE-----", ...lines, "-----END TRUSTED CERTIFICATE-----", ""].join("\n");
+  });
+  return tls.createSecureContext({ ca });
+}
+
+/** @param {string} path */
+function readFirstLine(path) {
+  const lines = fs.readFileSync(path, "utf8").replace(/^\uFEFF/, "").split(/\r?\n/);
+  const line = lines.find((text) => text.trim() !== "");
+  if (line === undefined) throw new TypeError(`${path} is empty`);
+  return line;
+}
+
+/** @param {string} token */
+function formatBearer(token) {
+  if (!/^[\w.~+/=-]+$/.test(token.trim())) {
+    throw new TypeError("the token is malformed; create one with `veena tokens create`");
+  }
+  return `Bearer ${token.trim()}`;
+}
+
+/** @param {string | string[]} urls */
+function parseServerUrls(urls) {
+  const texts = typeof urls === "string" ? urls.match(/[^\s,]+/g) : urls;
+  if (!texts?.length) throw new TypeError("no server URL is configured");
+  return texts.map((text) => {
+    if (text.includes("@")) {
+      throw new TypeError("a server URL must not contain a login; use VEENA_USER and VEENA_PASSWORD");
+    }
+    const url = parseUrl(text);
+    if (!url) throw new TypeError(`"${text}" is not a server URL such as https://n1:7942`);
+    return url;
+  });
+}
+
+/**
+ * Throws a VeenaError if no other server would send a better body, and another error if the body was cut off.
+ * @param {http.IncomingMessage} response
+ * @returns {Promise<any>}
+ */
+async function readJson(response) {
+  const text = await readText(response);
+  const status = response.statusCode ?? 0;
+  const isUnframed = status === 200 && !response.headers["content-length"];
+  if (text === "" && !isUnframed) return {};
+  try {
+    return JSON.parse(text);
+  } catch {
+    if (status >= 300 || /^([{[]|$)/.test(text)) throw new Error("the response was cut off");
+    throw new VeenaError("the response is not JSON", "bad_response", status);
+  }
+}
+
+/** @param {http.IncomingMessage} response */
+async function throwUnlessSuccessful(response) {
+  const status = response.statusCode ?? 0;
+  // A proxy's 404 must not make a worker believe that veena has forgotten it.
+  if (!response.headers["x-veena-node"]) throw new Error(`HTTP status ${status} is not a response of veena`);
+  if (status < 300) return;
+  const body = await readJson(response);
+  throw new VeenaError(body.error ?? `HTTP status ${status}`, body.code ?? "", status);
+}
+
+/**
+ * Repeats a request while it waits, because a load balancer may have sent it to a frozen server. Returns the first
+ * success, or else throws the error of the original.
+ * @template T
+ * @param {() => Promise<T>} sendOnce
+ * @param {number} timeoutMs
+ * @returns {Promise<T>}
+ */
+async function hedge(sendOnce, timeoutMs) {
+  /** @type {NodeJS.Timeout[]} */
+  const copies = [];
+  try {
+    return await new Promise((resolve, reject) => {
+      sendOnce().then(resolve, reject);
+      for (let i = 1; i < HEDGED_SENDS; i++) {
+        copies.push(setTimeout(() => sendOnce().then(resolve, () => {}), i * timeoutMs / HEDGED_SENDS));
+      }
+    });
+  } finally {
+    copies.forEach((copy) => clearTimeout(copy));
+  }
+}
+
+/**
+ * @typedef {object} ClientOptions
+ * @property {string} [tokenFile] A file with a bearer token. It is read for each request, so that it can be rotated.
+ * @property {string} [token] A bearer token, if there is no `tokenFile`.
+ * @property {string} [user] The login, if there is no token.
+ * @property {string} [password]
+ * @property {string} [cacert] A file with the only CAs to trust. It is read for each request too.
+ * @property {boolean} [learnServers] With false, a worker does not use the other servers that veena lists.
+ */
+
+/**
+ * @typedef {object} RequestOptions
+ * @property {Record<string, string>} [headers]
+ * @property {number} [timeoutMs] The default is 3 seconds. For a watch, it limits each silence.
+ * @property {AbortSignal} [signal] Cancels the request, which then throws a VeenaError with the code "cancelled".
+ * @property {boolean} [keepsLease] Marks a worker's registration or heartbeat, or its probe before one.
+ */
+
+/** The servers of a cluster, and the credentials for it. Workers and routes may share one. */
+export class Client {
+  #servers;
+  #tokenFile;
+  #cacert;
+  #authorization = "";
+  /** @type {string | undefined} */
+  #trustedPem;
+
+  /**
+   * @param {string | string[]} urls A list, or a text with commas.
+   * @param {ClientOptions} [options]
+   */
+  constructor(urls, { tokenFile = "", token, user, password = "", cacert = "", learnServers = true } = {}) {
+    this.#servers = new Servers(parseServerUrls(urls), learnServers);
+    this.#tokenFile = tokenFile;
+    this.#cacert = cacert;
+    if (tokenFile) {
+      this.#loadToken();
+    } else if (token) {
+      this.#authorization = formatBearer(token);
+    } else if (user) {
+      this.#authorization = formatLogin(user, password);
+    }
+    if (cacert) this.#loadTrust();
+  }
+
+  /** Reads the same VEENA_* variables as the veena command. */
+  static fromEnv() {
+    const env = process.env;
+    const learning = env.VEENA_LEARN_SERVERS || "on";
+    if (learning !== "on" && learning !== "off") throw new TypeError("VEENA_LEARN_SERVERS must be on or off");
+    let password = env.VEENA_PASSWORD;
+    if (env.VEENA_PASSWORD_FILE && !env.VEENA_TOKEN_FILE && !env.VEENA_TOKEN) {
+      password = readFirstLine(env.VEENA_PASSWORD_FILE);
+    }
+    return new Client(env.VEENA_URL ?? DEFAULT_URL, { tokenFile: env.VEENA_TOKEN_FILE, token: env.VEENA_TOKEN,
+      user: env.VEENA_USER, password, cacert: env.VEENA_CACERT, learnServers: learning === "on" });
+  }
+
+  /** Returns how many requests it takes to try every configured address. */
+  countAddresses() {
+    return this.#servers.count();
+  }
+
+  /**
+   * Sends a request once, and returns its JSON response or throws a VeenaError. After a server has failed, the next
+   * request goes to another.
+   * @param {string} method
+   * @param {string} path
+   * @param {unknown} [body]
+   * @param {RequestOptions} [options]
+   * @returns {Promise<any>}
+   */
+  async request(method, path, body = undefined, options = {}) {
+    const { keepsLease = false, timeoutMs = TIMEOUT_MS } = options;
+    const headers = { ...options.headers };
+    if (keepsLease && this.#servers.learnsAll) headers["X-Veena-Learns"] = "true";
+    const message = { method, path, headers, body: JSON.stringify(body) };
+
+    const sendOnce = () => this.#exchange(message, options, async (response) => {
+      const result = await readJson(response);
+      if (keepsLease && method === "POST") this.#servers.learn(clusterOf(response), result?.servers);
+      return result;
+    });
+    if (keepsLease && "X-Veena-Session" in headers && this.#servers.mayBeBalanced()) return hedge(sendOnce, timeoutMs);
+    return sendOnce();
+  }
+
+  /**
+   * Opens a stream once, and calls `handle` with each event and the cluster's id. Throws a VeenaError when the stream
+   * ends or is silent for too long, and when `handle` throws. The next request then goes to another server.
+   * @param {string} path
+   * @param {(event: any, cluster: string) => void} handle
+   * @param {RequestOptions} [options]
+   * @returns {Promise<never>}
+   */
+  watch(path, handle, options = {}) {
+    return this.#exchange({ method: "GET", path, headers: options.headers }, options, async (response, timeout) => {
+      let rest = "";
+      for await (const chunk of response.setEncoding("utf8")) {
+        timeout.refresh();
+        const lines = (rest + chunk).split("\n");
+        rest = lines.pop() ?? "";
+        for (const line of lines) {
+          const event = JSON.parse(line);
+          if (event.op === "error") throw new VeenaError(event.error, event.code, 503);
+          handle(event, clusterOf(response));
+        }
+      }
+      throw new Error("the stream has ended");
+    }, true);
+  }
+
+  /**
+   * Sends the message to the current server, and passes a successful response to `read`.
+   * @template T
+   * @param {Message} message
+   * @param {RequestOptions} options
+   * @param {(response: http.IncomingMessage, timeout: NodeJS.Timeout) => Promise<T>} read
+   * @returns {Promise<T>}
+   */
+  async #exchange(message, { keepsLease = false, timeoutMs = TIMEOUT_MS, signal }, read, isStream = false) {
+    this.#reloadFiles();
+    const target = await this.#servers.pick(keepsLease, timeoutMs);
+    /** @type {Record<string, string>} */
+    const headers = { "Content-Type": "application/json" };
+    if (this.#authorization) headers.Authorization = this.#authorization;
+
+    const attempt = new AbortController();
+    const cancel = () => attempt.abort();
+    const expire = () => attempt.abort(new Error(`no response for ${Math.round(timeoutMs)} ms`));
+    const timeout = setTimeout(expire, timeoutMs);
+    signal?.addEventListener("abort", cancel);
+    if (isStream) this.#servers.streams.add(attempt);
+    try {
+      signal?.throwIfAborted();
+      const response = await send(target, { ...message, headers: { ...headers, ...message.headers } }, attempt.signal);
+      await throwUnlessSuccessful(response);
+      return await read(response, timeout);
+    } catch (thrown) {
+      if (signal?.aborted) throw new VeenaError("the request was cancelled", "cancelled");
+      const problem = messageOf(attempt.signal.reason ?? thrown);
+      const error = thrown instanceof VeenaError ? thrown : new VeenaError(`${target.server.url.host}: ${problem}`);
+      if (error.status === undefined) attempt.abort(); // The response may be unread, so its connection is useless.
+      this.#servers.noteFailure(target, error);
+      throw error;
+    } finally {
+      clearTimeout(timeout);
+      signal?.removeEventListener("abort", cancel);
+      this.#servers.streams.delete(attempt);
+    }
+  }
+
+  #reloadFiles() {
+    /** @type {(path: string, load: () => void) => void} */
+    const reload = (path, load) => {
+      try {
+        if (path && fs.statSync(path).isFile()) load(); // A pipe can be read only once.
+      } catch {
+        // The last contents apply while a file is missing or incomplete, as it may be during its replacement.
+      }
+    };
+    reload(this.#tokenFile, () => this.#loadToken());
+    reload(this.#cacert, () => this.#loadTrust());
+  }
+
+  #loadToken() {
+    this.#authorization = formatBearer(readFirstLine(this.#tokenFile));
+  }
+
+  #loadTrust() {
+    const pem = fs.readFileSync(this.#cacert, "utf8");
+    if (pem === this.#trustedPem) return;
+    this.#servers.trust(createSecureContext(this.#cacert, pem));
+    this.#trustedPem = pem;
+  }
+}
+
+// ---- routes ----
+
+const SILENCE_MS = 5000; // A stream of routes has a line every 2 to 3 seconds.
+
+// Node 18 has no zlib.crc32.
+const CRC_TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
+  let crc = byte;
+  for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
+  return crc;
+});
+
+/**
+ * Returns the CRC-32 of the key, in UTF-8 if it is a string, modulo the topic's number of shards.
+ * @param {string | Uint8Array} key
+ * @param {number} count
+ */
+export function shardOf(key, count) {
+  if (!Number.isInteger(count) || count < 1) throw new RangeError("the shard count must be a positive integer");
+  const bytes = typeof key === "string" ? Buffer.from(key) : key;
+  if (!(bytes instanceof Uint8Array)) throw new TypeError("a key must be a string or a Uint8Array");
+  let crc = 0xffffffff;
+  for (const byte of bytes) crc = CRC_TABLE[(crc ^ byte) & 0xff] ^ (crc >>> 8);
+  return (~crc >>> 0) % count;
+}
+
+/**
+ * @typedef {object} Route Where a shard's requests go.
+ * @property {number} shard
+ * @property {string} owner It is empty while the shard has no worker, and so is `addr`.
+ * @property {string} addr
+ * @property {boolean} alive The owner reports that the shard runs.
+ * @property {number} token
+ */
+
+/**
+ * @param {{routes: {partition: number, leader: string, addr: string, alive: boolean, token?: number}[]}} record
+ * @returns {Readonly<Route>[]}
+ */
+function parseRoutes(record) {
+  return record.routes.map(({ partition, leader, addr, alive, token = 0 }) => {
+    return Object.freeze({ shard: partition, owner: leader, addr, alive, token });
+  });
+}
+
+/** A topic's routes, which are kept current in the background. Create one with `Routes.follow`. */
+export class Routes {
+  #client;
+  #path;
+  #closed = new AbortController();
+  /** @type {Readonly<Route>[] | VeenaError} */
+  #table = [];
+  #cluster = "";
+  #index = 0;
+
+  /**
+   * @private
+   * @param {string} topic
+   * @param {Client} client
+   */
+  constructor(topic, client) {
+    this.#client = client;
+    this.#path = `/v1/topics/${encodeURIComponent(topic)}/routes`;
+  }
+
+  /**
+   * Throws a VeenaError if it cannot read the routes. Later, the last routes apply while no server is reachable.
+   * The routes keep the process alive until `close` is called.
+   * @param {string} topic
+   * @param {{client?: Client}} [options]
+   */
+  static async follow(topic, { client = Client.fromEnv() } = {}) {
+    const routes = new Routes(topic, client);
+    routes.#table = await routes.#fetch(); // Unlike a stream, this works without a quorum.
+    void routes.#keepCurrent();
+    return routes;
+  }
+
+  /**
+   * Returns the route of the key's shard. Throws a VeenaError if veena refuses, as it does for a deleted topic.
+   * @param {string | Uint8Array} key
+   */
+  lookup(key) {
+    if (this.#table instanceof VeenaError) throw this.#table;
+    return this.#table[shardOf(key, this.#table.length)];
+  }
+
+  /** Stops following the routes. */
+  close() {
+    this.#closed.abort();
+  }
+
+  async #fetch() {
+    let query = "";
+    for (let failures = 1; ; failures++) {
+      try {
+        const options = { signal: this.#closed.signal };
+        return parseRoutes(await this.#client.request("GET", this.#path + query, undefined, options));
+      } catch (thrown) {
+        const error = asVeenaError(thrown);
+        if (error.code === "topic_not_found" && !query) {
+          query = "?consistency=strong"; // This server may not have applied the topic's creation yet.
+        } else if (error.isRefusal || failures >= this.#client.countAddresses()) {
+          throw error;
+        }
+      }
+    }
+  }
+
+  async #keepCurrent() {
+    const signal = this.#closed.signal;
+    while (!signal.aborted) {
+      const error = await this.#client.watch(`${this.#path}/watch?changes=true`,
+        (event, cluster) => this.#apply(event, cluster), { timeoutMs: SILENCE_MS, signal }).catch(asVeenaError);
+      // A refused stream alone cannot tell a deleted topic from a server that lags.
+      if (error.isRefusal) await this.#refresh();
+      await pause(error.isRefusal ? REFUSED_RETRY_MS : 2 * RETRY_MS, signal);
+    }
+  }
+
+  async #refresh() {
+    const result = await this.#fetch().catch(asVeenaError);
+    if (Array.isArray(result) || result.isRefusal) this.#table = result;
+  }
+
+  /**
+   * @param {{op: string, index: number, record: any}} event
+   * @param {string} cluster
+   */
+  #apply(event, cluster) {
+    if (!["put", "patch", "delete"].includes(event.op)) return;
+    if (cluster === this.#cluster && event.index < this.#index) throw new Error("the server lags behind the last one");
+    this.#cluster = cluster;
+    this.#index = event.index;
+    if (event.op === "put") {
+      this.#table = parseRoutes(event.record);
+    } else if (event.op === "delete") {
+      this.#table = new VeenaError("the topic was deleted", "topic_not_found", 404);
+    } else {
+      for (const route of parseRoutes(event.record)) {
+        if (!Array.isArray(this.#table) || !this.#table[route.shard]) {
+          throw new Error("the changed routes do not fit the table");
+        }
+        this.#table[route.shard] = route;
+      }
+    }
+  }
+}
+
+// ---- the worker ----
+
+const TICK_MS = 100; // how often leases and restarts are checked
+const POLL_TIMEOUT_MS = 5000;
+const REFUSALS_MAX = 3; // of the first registration, because one server may lag
+const FIRST_DELAY_MS = 500; // before a restart; it doubles with each failure in a row
+const DELAY_MAX_MS = 30_000;
+const ATTEMPTS = 3; // A shard is released with an error after this many failures under one token.
+const STABLE_MS = 60_000; // A failure begins a new row if the previous restart succeeded, and was this long ago.
+const SLOW_STOP_MS = 30_000; // Work that takes longer to stop is logged.
+const ITEMS_MAX = 4096; // in each list of a heartbeat
+const REASON_MAX = 200; // bytes
+const NAME_MAX = 50;
+const SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP"];
+
+/**
+ * The clock of leases, in milliseconds. On Linux, the uptime is CLOCK_BOOTTIME. Unlike performance.now() and timers,
+ * it advances while the machine is suspended.
+ */
+function now() {
+  return os.uptime() * 1000;
+}
+
+/**
+ * @typedef {object} Shard One ownership of a shard, for one call of the work function.
+ * @property {string} topic
+ * @property {number} number
+ * @property {number} count The topic's number of shards. When it grows, every shard is started again.
+ * @property {number} token Send this fencing token with every write. Each new owner has a higher one.
+ * @property {(key: string | Uint8Array) => boolean} owns Whether the key belongs to this shard, under `count`.
+ * @property {() => boolean} isActive Whether the work may go on. It reads the clock, so unlike `signal.aborted`, it
+ *   is accurate even just after the event loop was blocked or the process was frozen.
+ * @property {() => number} leaseLeftMs The time until the lease ends, unless it is renewed. The signal aborts when a
+ *   quarter of the lease is left. The result is Infinity for a topic with `write_without_lease`.
+ * @property {(port?: number) => void} running Reports that the shard has finished starting. Its route shows `port`,
+ *   if given, in place of the worker's.
+ */
+
+/** @typedef {(shard: Shard, signal: AbortSignal) => Promise<unknown>} Work */
+/** @typedef {(message: string, error?: unknown) => void} Log */
+
+/**
+ * @typedef {object} Grant A shard, as the response to a heartbeat lists it.
+ * @property {string} topic
+ * @property {string} topic_id
+ * @property {number} partition
+ * @property {number} count
+ * @property {number} token
+ * @property {boolean} release
+ * @property {boolean} write_without_lease
+ * @property {string} [state]
+ * @property {number} [port]
+ */
+
+/**
+ * @typedef {object} Lease Two moments on the clock of `now`.
+ * @property {number} stopAt The work must begin to stop.
+ * @property {number} endsAt The work must have ended.
+ */
+
+/** @type {Lease} */
+const NO_LEASE = { stopAt: -Infinity, endsAt: -Infinity };
+/** @type {Lease} */
+const ENDLESS_LEASE = { stopAt: Infinity, endsAt: Infinity };
+
+/**
+ * Returns why work that was started for `started` must stop, or undefined if it may go on.
+ * @param {Grant} started
+ * @param {Grant | undefined} listed
+ */
+function whyStop(started, listed) {
+  if (listed?.token !== started.token || listed.topic_id !== started.topic_id) {
+    return "the worker no longer owns the shard"; // rule 6
+  }
+  if (listed.release) return "the shard is handed over"; // rule 4
+  if (listed.count !== started.count) return "the topic's number of shards has changed";
+  if (listed.write_without_lease !== started.write_without_lease) return "write_without_lease has changed";
+  return undefined;
+}
+
+/**
+ * Returns one line that fits into a heartbeat.
+ * @param {unknown} error
+ */
+function describeFailure(error) {
+  const text = error instanceof Error ? `${error.name}: ${error.message}` : inspect(error);
+  const bytes = Buffer.from(text.replace(/\s+/g, " ").trim()).subarray(0, REASON_MAX);
+  return new TextDecoder().decode(bytes, { stream: true }); // This omits a character that was cut in two.
+}
+
+/** One call of the work function. */
+class Run {
+  #controller = createSharedController();
+  signal = this.#controller.signal;
+  warnAt = Infinity;
+
+  /**
+   * @param {Grant} grant
+   * @param {Lease} lease
+   */
+  constructor(grant, lease) {
+    this.grant = grant;
+    this.lease = lease;
+  }
+
+  /** @param {string} reason */
+  stop(reason) {
+    if (this.signal.aborted) return;
+    this.warnAt = now() + SLOW_STOP_MS;
+    this.#controller.abort(Object.assign(new Error(reason), { name: "AbortError" }));
+  }
+
+  /** Stops the work if its lease requires that (rule 2), and returns whether it may go on. */
+  checkLease(time = now()) {
+    if (time >= this.lease.stopAt) this.stop("the lease was not renewed");
+    return !this.signal.aborted;
+  }
+
+  /**
+   * Returns whether the error only passes the abort on. Node's functions wrap the reason in an error of their own.
+   * @param {unknown} error
+   */
+  isOwnAbort(error) {
+    if (!this.signal.aborted || !(error instanceof Error) || error.name !== "AbortError") return false;
+    return error === this.signal.reason || error.cause === this.signal.reason;
+  }
+}
+
+/** The state of one topic and partition, across its tokens. */
+class Slot {
+  /** @type {Grant | undefined} */
+  grant; // as the last response listed it
+  /** @type {Run | undefined} */
+  run;
+  /** @type {number | undefined} */
+  releasedToken;
+  delayMs = 0;
+  retryAt = -Infinity;
+  // The fields below belong to the listed token.
+  state = "starting"; // After a failure, it stays "failed" until a later attempt runs.
+  failure = "";
+  port = 0;
+  attempts = 0;
+
+  /** @param {string} name */
+  constructor(name) {
+    this.name = name;
+  }
+
+  /** @param {Grant | undefined} grant */
+  relist(grant) {
+    if (grant?.token !== this.grant?.token) {
+      this.state = "starting";
+      this.failure = "";
+      this.port = 0;
+      this.attempts = 0;
+    }
+    this.grant = grant;
+  }
+
+  isReleased() {
+    return this.grant !== undefined && this.grant.token === this.releasedToken;
+  }
+
+  /** It is never true with a server that lists no states, because that server would reject them. */
+  hasNews() {
+    if (!this.grant?.state || this.grant.release || this.isReleased()) return false;
+    return this.grant.state !== this.state || (this.grant.port ?? 0) !== this.port;
+  }
+}
+
+/** Starts and stops the work of a worker's shards. */
+class Shards {
+  #work;
+  #reportsRunning;
+  #log;
+  #onNews;
+  /** @type {Map<string, Slot>} */
+  #slots = new Map();
+  #lease = NO_LEASE;
+  #isLeaving = false;
+  #hasRun = false;
+
+  /**
+   * @param {Work} work
+   * @param {boolean} reportsRunning
+   * @param {Log} log
+   * @param {() => void} onNews Asks for a heartbeat.
+   */
+  constructor(work, reportsRunning, log, onNews) {
+    this.#work = work;
+    this.#reportsRunning = reportsRunning;
+    this.#log = log;
+    this.#onNews = onNews;
+  }
+
+  /**
+   * Applies the list of a response.
+   * @param {Grant[]} grants
+   * @param {Lease} lease
+   */
+  update(grants, lease) {
+    const time = now();
+    const listed = new Map(grants.map((grant) => [`${grant.topic}/${grant.partition}`, grant]));
+    this.#lease = lease;
+    for (const name of listed.keys()) {
+      if (!this.#slots.has(name)) this.#slots.set(name, new Slot(name));
+    }
+    for (const [name, slot] of this.#slots) {
+      const grant = listed.get(name);
+      slot.relist(grant);
+      if (slot.run) {
+        const reason = whyStop(slot.run.grant, grant);
+        if (reason) slot.run.stop(reason);
+        if (grant?.token === slot.run.grant.token) slot.run.lease = this.#leaseOf(grant);
+      } else if (!grant && time > slot.retryAt + STABLE_MS) {
+        this.#slots.delete(name);
+      }
+    }
+    this.advance();
+  }
+
+  /** Stops the work whose lease runs out, and starts the work whose delay is over. Call it several times a second. */
+  advance() {
+    const time = now();
+    for (const slot of this.#slots.values()) this.#advance(slot, time);
+  }
+
+  /** Returns `released` and `states` for the next heartbeat. */
+  report() {
+    const released = [];
+    const states = [];
+    for (const slot of this.#slots.values()) {
+      if (!slot.grant) continue;
+      const item = { topic: slot.grant.topic, partition: slot.grant.partition, token: slot.grant.token };
+      if (slot.isReleased()) { // rule 5
+        released.push(slot.attempts >= ATTEMPTS ? { ...item, error: slot.failure } : item);
+      } else if (slot.hasNews()) {
+        states.push({ ...item, state: slot.state, error: slot.failure, port: slot.port });
+      }
+    }
+    return { released: released.slice(0, ITEMS_MAX), states: states.slice(0, ITEMS_MAX) };
+  }
+
+  /** Starts no further work, and returns the runs that have yet to end. */
+  leave() {
+    this.#isLeaving = true;
+    return [...this.#slots.values()].flatMap((slot) => slot.run ?? []);
+  }
+
+  hasLease() {
+    return now() < this.#lease.stopAt;
+  }
+
+  /** The readiness for servers that do not decide it, as during an upgrade. */
+  seemReady() {
+    return this.#hasRun || this.#slots.size === 0;
+  }
+
+  /** @param {Grant} grant */
+  #leaseOf(grant) {
+    return grant.write_without_lease ? ENDLESS_LEASE : this.#lease;
+  }
+
+  /**
+   * @param {Slot} slot
+   * @param {number} time
+   */
+  #advance(slot, time) {
+    const { grant, run } = slot;
+    if (run) { // rule 3
+      run.checkLease(time);
+      if (time >= run.warnAt) {
+        this.#log(`${slot.name}: the work has not returned although its signal has aborted; the shard waits for it`);
+        run.warnAt = Infinity;
+      }
+      return;
+    }
+    if (!grant || slot.isReleased()) return;
+    if (grant.release || this.#isLeaving || slot.attempts >= ATTEMPTS) {
+      slot.releasedToken = grant.token;
+      this.#onNews();
+    } else if (time >= slot.retryAt && now() < this.#leaseOf(grant).stopAt) { // Earlier starts may have taken long.
+      slot.run = new Run(grant, this.#leaseOf(grant));
+      void this.#call(slot, slot.run);
+    }
+  }
+
+  /**
+   * @param {Slot} slot
+   * @param {Run} run
+   * @returns {Shard}
+   */
+  #createShard(slot, run) {
+    const { topic, partition: number, count, token } = run.grant;
+    return Object.freeze({
+      topic,
+      number,
+      count,
+      token,
+      owns: (key) => shardOf(key, count) === number,
+      isActive: () => run.checkLease(),
+      leaseLeftMs: () => Math.max(0, Math.floor(run.lease.endsAt - now())),
+      running: (port = 0) => {
+        if (!Number.isInteger(port) || port < 0 || port > 65535) throw new RangeError(`${port} is not a valid port`);
+        if (!run.checkLease()) return;
+        slot.port = port;
+        this.#hasRun = true;
+        this.#setState(slot, "running");
+      },
+    });
+  }
+
+  /**
+   * @param {Slot} slot
+   * @param {Run} run
+   */
+  async #call(slot, run) {
+    const shard = this.#createShard(slot, run);
+    let failure = "the work returned while its shard was active";
+    if (!this.#reportsRunning) shard.running();
+    try {
+      await this.#work(shard, run.signal);
+    } catch (error) {
+      failure = describeFailure(error);
+      if (run.checkLease()) {
+        this.#log(`${slot.name}: the work failed`, error);
+      } else if (!run.isOwnAbort(error)) {
+        this.#log(`${slot.name}: the work failed while it stopped, because ${run.signal.reason.message}`, error);
+      }
+    }
+    if (run.checkLease()) {
+      this.#noteFailure(slot, failure);
+    } else if (slot.state === "running") {
+      this.#setState(slot, "starting");
+    }
+    run.stop("the work has ended"); // This ends whatever the work has left behind with its signal.
+    slot.run = undefined;
+    this.#advance(slot, now());
+  }
+
+  /**
+   * @param {Slot} slot
+   * @param {string} failure
+   */
+  #noteFailure(slot, failure) {
+    const isRepeated = slot.state === "failed" || now() < slot.retryAt + STABLE_MS;
+    slot.delayMs = isRepeated ? Math.min(2 * slot.delayMs, DELAY_MAX_MS) : FIRST_DELAY_MS;
+    slot.attempts = isRepeated ? slot.attempts + 1 : 1;
+    slot.retryAt = now() + slot.delayMs;
+    this.#setState(slot, "failed", failure);
+    if (slot.attempts < ATTEMPTS) {
+      this.#log(`${slot.name}: ${failure}; restarting it in ${slot.delayMs / 1000} s`);
+    } else {
+      this.#log(`${slot.name}: ${failure}; releasing the shard after ${slot.attempts} failures`);
+    }
+  }
+
+  /**
+   * @param {Slot} slot
+   * @param {string} state
+   */
+  #setState(slot, state, failure = "") {
+    slot.state = state;
+    slot.failure = failure;
+    if (slot.hasNews()) this.#onNews();
+  }
+}
+
+/**
+ * @typedef {object} Session One registration, and what its last response contained.
+ * @property {string} id
+ * @property {string} secret
+ * @property {number} leaseMs
+ * @property {boolean} acceptsStates
+ * @property {number} version
+ * @property {number} announcedVersion The highest version that a poll for changes has returned.
+ * @property {Grant[]} grants
+ * @property {string} [digest]
+ * @property {boolean} [isReady]
+ * @property {string} [unreadyReason]
+ * @property {boolean} isUnanswered The last heartbeat got no response.
+ */
+
+/**
+ * @typedef {object} WorkerOptions
+ * @property {Client} [client] The default is `Client.fromEnv()`. Its user needs the grant `work` on the topics.
+ * @property {string} [name] The start of the worker's id, by default the host name. veena remembers crashes by name.
+ * @property {string} [addr] The HOST:PORT that the routes of the worker's shards show.
+ * @property {Record<string, string>} [tags] Tags for policies.
+ * @property {boolean} [reportsRunning] The work calls `shard.running()`. Without this option, a shard counts as
+ *   running as soon as it is assigned, so a rollout cannot detect a bad release.
+ * @property {Log} [log] The default writes to standard error.
+ */
+
+/** @type {Log} */
+function logToStderr(message, error) {
+  console.error(error === undefined ? `veena: ${message}` : `veena: ${message}: ${inspect(error)}`);
+}
+
+/**
+ * Calls `work(shard, signal)` for each shard that it owns. The work must go on until the signal aborts, and then
+ * settle its promise once everything that it has started has ended. Only then is the shard handed over.
+ *
+ * Work that settles before the abort has failed. It is called again after a delay, and after three failures in a row
+ * the shard is offered to another worker.
+ *
+ * Heartbeats run on the event loop. While that is blocked, no lease is renewed and no signal aborts, and veena may give
+ * the shards to other workers.
+ */
+export class Worker {
+  #client;
+  #registration;
+  #reportsRunning;
+  #log;
+  #shards;
+  /** @type {Session | undefined} */
+  #session;
+  #hasStarted = false;
+  #leaving = new AbortController();
+  #ended = createSharedController();
+  #heartbeatDue = new AbortController();
+  /** @type {string | undefined} */
+  #lastErrorCode;
+
+  /**
+   * @param {string | string[]} topics
+   * @param {Work} work
+   * @param {WorkerOptions} [options]
+   */
+  constructor(topics, work, options = {}) {
+    if (typeof work !== "function") throw new TypeError("a worker needs a function to call for each shard");
+    this.#client = options.client ?? Client.fromEnv();
+    this.#registration = {
+      topics: [topics].flat(),
+      name: options.name || os.hostname().replace(/[^\w.-]/g, "-").slice(0, NAME_MAX),
+      addr: options.addr || undefined,
+      tags: options.tags,
+    };
+    this.#reportsRunning = options.reportsRunning ?? false;
+    this.#log = options.log ?? logToStderr;
+    this.#shards = new Shards(work, this.#reportsRunning, this.#log, () => this.#heartbeatDue.abort());
+  }
+
+  /**
+   * Serves shards until `stop` is called, and then hands them over. Throws a VeenaError if veena refuses the first
+   * registration. Every later failure is logged and retried.
+   * @param {{handleSignals?: boolean}} [options] By default, SIGTERM, SIGINT and SIGHUP call `stop`.
+   */
+  async run({ handleSignals = true } = {}) {
+    if (this.#hasStarted) throw new Error("a worker can run only once");
+    this.#hasStarted = true;
+    const stop = () => this.stop();
+    const signals = handleSignals ? SIGNALS : [];
+    for (const name of signals) process.on(name, stop);
+    const ticker = setInterval(() => this.#shards.advance(), TICK_MS);
+    try {
+      await this.#registerFirst();
+      await this.#serve();
+    } finally {
+      clearInterval(ticker);
+      for (const name of signals) process.off(name, stop);
+    }
+  }
+
+  /** Makes `run` hand the shards over and return. */
+  stop() {
+    this.#leaving.abort();
+    this.#heartbeatDue.abort();
+  }
+
+  /**
+   * For a readiness probe. Returns undefined if the worker has a lease, and its first shards have run or veena has
+   * none for it.
+   * @returns {string | undefined}
+   */
+  whyUnready() {
+    const session = this.#session;
+    if (this.#isLeaving()) return "it is leaving";
+    if (!session || !this.#shards.hasLease()) return "it has no lease";
+    if (session.isReady ?? this.#shards.seemReady()) return undefined;
+    return session.unreadyReason ?? "none of its shards has run";
+  }
+
+  #isLeaving() {
+    return this.#leaving.signal.aborted;
+  }
+
+  async #serve() {
+    const loops = Promise.all([this.#keepSession(), this.#pollChanges()]);
+    try {
+      if (!this.#isLeaving()) await Promise.race([loops, once(this.#leaving.signal, "abort")]);
+    } finally {
+      loops.catch(() => {}); // An error of the loops is thrown below, once the work has ended.
+      await this.#leave();
+    }
+    await loops;
+  }
+
+  /**
+   * @param {Session} session
+   * @param {string} method
+   * @param {string} path
+   * @param {unknown} body
+   * @param {RequestOptions} options
+   */
+  #call(session, method, path, body, options) {
+    const headers = { "X-Veena-Session": `${session.id}:${session.secret}` };
+    return this.#client.request(method, `/v1/workers/${session.id}${path}`, body, { ...options, headers });
+  }
+
+  /**
+   * Logs the error unless it repeats the previous one, and waits before the next attempt.
+   * @param {string} action
+   * @param {VeenaError} error
+   */
+  async #backOff(action, error) {
+    if (error.code === "cancelled") return;
+    if (error.code !== this.#lastErrorCode) this.#log(`cannot ${action}: ${error.message}`);
+    this.#lastErrorCode = error.code;
+    await timers.setTimeout(error.isRefusal ? REFUSED_RETRY_MS : RETRY_MS);
+  }
+
+  async #register() {
+    const options = { keepsLease: true, signal: this.#ended.signal };
+    const response = await this.#client.request("POST", "/v1/workers", this.#registration, options);
+    this.#session = {
+      id: response.id,
+      secret: response.session,
+      leaseMs: response.lease_ms,
+      acceptsStates: response.accepts_states === true,
+      version: 0,
+      announcedVersion: 0,
+      grants: [],
+      isUnanswered: false,
+    };
+    this.#log(`registered as ${response.id}`);
+  }
+
+  async #registerFirst() {
+    let refusals = 0;
+    while (!this.#session && !this.#isLeaving()) {
+      try {
+        await this.#register();
+      } catch (thrown) {
+        const error = asVeenaError(thrown);
+        if (error.isRefusal) refusals += 1;
+        if (refusals === REFUSALS_MAX) throw error;
+        await this.#backOff("register", error);
+      }
+    }
+  }
+
+  async #keepSession() {
+    while (!this.#ended.signal.aborted && (this.#session || !this.#isLeaving())) {
+      const session = this.#session;
+      try {
+        await (session ? this.#heartbeat(session) : this.#register());
+      } catch (thrown) {
+        const error = asVeenaError(thrown);
+        if (!session) {
+          await this.#backOff("register", error);
+        } else if (error.status === 404) { // rule 7
+          this.#log(`veena has removed the worker ${session.id}; stopping its shards`);
+          this.#session = undefined;
+          this.#shards.update([], NO_LEASE);
+        } else {
+          session.isUnanswered = error.status === undefined;
+          await this.#backOff("send a heartbeat", error);
+        }
+      }
+    }
+  }
+
+  /**
+   * Returns when the next heartbeat is due.
+   * @param {Session} session
+   */
+  async #heartbeat(session) {
+    const options = { keepsLease: true, timeoutMs: session.leaseMs / 3, signal: this.#ended.signal };
+    if (session.isUnanswered) { // rule 1
+      await this.#call(session, "GET", "/changes?version=1", undefined, options);
+      session.isUnanswered = false;
+    }
+    this.#heartbeatDue = new AbortController();
+    const { released, states } = this.#shards.report();
+    const body = { version: session.version, released, leaving: this.#isLeaving(), shards_digest: session.digest };
+    if (session.acceptsStates) Object.assign(body, { reports_states: this.#reportsRunning, states });
+    session.digest = undefined; // The heartbeat after a failed one must go without it.
+
+    const sentAt = now();
+    const response = await this.#call(session, "POST", "/heartbeat", body, options).catch((error) => {
+      const isRolledBack = error.code === "unknown_field" || error.code === "held_back";
+      if (isRolledBack && body.shards_digest === undefined) session.acceptsStates = false;
+      throw error;
+    });
+    if (!response.shards_unchanged) session.grants = response.shards;
+    session.version = response.version;
+    session.digest = response.shards_digest;
+    session.leaseMs = response.lease_ms;
+    session.acceptsStates = response.accepts_states === true;
+    session.isReady = response.ready;
+    session.unreadyReason = response.unready_reason;
+    this.#lastErrorCode = undefined;
+
+    // Rule 2. The last quarter of the lease is the time that the work has to stop.
+    this.#shards.update(session.grants, { stopAt: sentAt + 0.75 * session.leaseMs, endsAt: sentAt + session.leaseMs });
+    await pause(sentAt + response.heartbeat_ms - now(), this.#heartbeatDue.signal);
+  }
+
+  async #pollChanges() {
+    const signal = this.#ended.signal;
+    while (!signal.aborted) {
+      const session = this.#session;
+      if (!session) {
+        await pause(RETRY_MS, signal);
+        continue;
+      }
+      const known = Math.max(session.version, session.announcedVersion);
+      try {
+        const options = { timeoutMs: POLL_TIMEOUT_MS, signal };
+        const { version } = await this.#call(session, "GET", `/changes?version=${known}`, undefined, options);
+        if (version > Math.max(known, session.version)) {
+          session.announcedVersion = version;
+          this.#heartbeatDue.abort();
+        }
+      } catch (thrown) {
+        const error = asVeenaError(thrown);
+        if (error.status === 404) this.#heartbeatDue.abort();
+        await pause(error.isRefusal && error.status !== 404 ? REFUSED_RETRY_MS : RETRY_MS, signal);
+      }
+    }
+  }
+
+  /** The work goes on until veena has chosen its successors, but for at most one lease. */
+  async #leave() {
+    this.stop();
+    const deadline = now() + (this.#session?.leaseMs ?? 0);
+    for (let runs = this.#shards.leave(); runs.length > 0; runs = this.#shards.leave()) {
+      if (now() >= deadline) runs.forEach((run) => run.stop("the worker is leaving"));
+      await timers.setTimeout(TICK_MS);
+    }
+    this.#ended.abort();
+    this.#heartbeatDue.abort();
+    if (this.#session) await this.#unregister(this.#session);
+  }
+
+  /** @param {Session} session */
+  async #unregister(session) {
+    const deadline = now() + TIMEOUT_MS;
+    while (now() < deadline) {
+      try {
+        await this.#call(session, "DELETE", "", undefined, { timeoutMs: TIMEOUT_MS / 2 });
+        return;
+      } catch (thrown) {
+        const error = asVeenaError(thrown);
+        if (error.status === 404) return;
+        await this.#backOff("leave", error);
+      }
+    }
+  }
+}

@@ -7,11 +7,17 @@ local json = require "dkjson"
 local redis = require "cluster.redis"
 local shell = require "cluster.shell"
 local socket = require "socket"
+local workers = require "cluster.worker_commands"
 local proc, eventually = harness.proc, harness.eventually
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 local PROMETHEUS = os.getenv("PROMETHEUS")
 local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
+local NODE = os.getenv("NODE") or "node"
+-- Keys, by their form in a URL's query.
+local KEYS = { [""] = "", a = "a", alice = "alice", bob = "bob", ["123456789"] = "123456789",
+	["gr%C3%B6%C3%9Fe"] = "größe", ["a+b"] = "a b", ["a%20c"] = "a c", ["a%2Bb"] = "a+b", ["x%3By%26z"] = "x;y&z",
+	["what%3F"] = "what?" }
 
 -- Returns the configuration under a heading of the guide, with each key of `replacements` replaced as plain text.
 local function recipe(heading, replacements)
@@ -183,6 +189,17 @@ describe("the targets of a topic", function()
 	end)
 end)
 
+describe("haproxy-config", function()
+	harness.case("gives each shard the ports of its number, and rejects bad arguments", { nodes = 1, start = false },
+		function(c)
+			local sh, command = shell(c), "$OLDPWD/contrib/workers/haproxy-config "
+			sh:ok(command .. ":9000 2 a:8100 '[::1]:8200'", "backend shard-1\n  server w1 a:8101\n  server w2 [::1]:8201\n")
+			for _, arguments in ipairs { ":9000 2", ":9000 0 a:1", ":9000 two a:1", ":9000 2 8100", ":9000 2 a:b", "a 2 a:1" } do
+				assert.matches("^usage: [^\n]*\n$", sh:exits(2, command .. arguments))
+			end
+		end)
+end)
+
 describe("the guide's recipe #extended", function()
 	harness.case("keeps each shard reachable through HAProxy", CLUSTER, function(c)
 		local port, pids = start_workers(c)
@@ -201,6 +218,62 @@ describe("the guide's recipe #extended", function()
 		assert.not_equal(first, second)
 		proc.kill(pids[first], proc.SIGTERM)
 		assert.same({ second, second }, { host_of(0, first), host_of(1) })
+	end)
+
+	harness.case("routes by key to the Node service of the workers' guide, through a crash and growth", { nodes = 1,
+		alone = true }, function(c)
+		local sh, front = shell(c), proc.free_ports(1)[1]
+		local guide = harness.read("docs/workers.md"):match("## Shard a Node service behind HAProxy\n(.-)\n## ")
+		local host = ("127.78.%d.%d"):format(front // 256, front % 256)
+		local commands = {}
+		for line in guide:match("```js\n.-```(.*)"):gmatch("\n    ([^\n]+)") do
+			table.insert(commands, (line:gsub("127%.0%.0%.1:9000", "127.0.0.1:" .. front):gsub("127%.0%.0%.1(.8[12]00%f[%D])",
+				host .. "%1")))
+		end
+		local create, first_worker, second_worker, configure, proxy, request = table.unpack(commands)
+		local function start(line)
+			local _, out = sh:start("echo pid $$; exec " .. line:gsub(" &$", ""):gsub("^node", NODE))
+			return tonumber((workers.wait_for(out, "pid (%d+)\n")))
+		end
+		local function ask(query)
+			local body, status = sh:ok(("curl -s -m 5 -w ' %%{http_code}' 'http://127.0.0.1:%d/%s'"):format(front, query))
+				:match("^(.*) (%d+)$")
+			return tonumber(status), tonumber(body:match("^shard (%d+)"))
+		end
+		local function expect_routes_of_veena()
+			for query, key in pairs(KEYS) do
+				local shard = json.decode(sh:ok(("veena --json route web '%s'"):format(key))).partition
+				eventually(30000, ("%q reaches shard %d"):format(key, shard), function()
+					local status, reached = ask("?page=1&key=" .. query)
+					return status == 200 and reached == shard, status
+				end)
+			end
+		end
+
+		sh:write("service.mjs", guide:match("```js\n(.-)```"))
+		sh:ok("ln -s $OLDPWD/contrib . && veena settings set failover_after_s=4 && " .. create .. " && " .. configure)
+		assert.matches(recipe("Route by key", {}), harness.read(c.dir .. "/haproxy.cfg"), 1, true)
+		local victim = start(first_worker)
+		start(second_worker)
+		local haproxy = start(proxy)
+		eventually(30000, "both workers have shards", function()
+			local body = c.nodes[1]:get("/v1/topics/web/routes", 200).body
+			return body:find(':81%d%d","alive":true') and body:find(':82%d%d","alive":true')
+		end)
+		sh:ok(request, "shard 7, token ")
+		expect_routes_of_veena()
+		assert.same({ 400, 400 }, { ask(""), (ask("?key=%zz")) })
+
+		proc.kill(victim, proc.SIGKILL)
+		expect_routes_of_veena()
+
+		-- This key moves from shard 6 of 8 to shard 2 of 12.
+		c.nodes[1]:patch("/v1/topics/web", { partitions = 12 }, 200)
+		eventually(30000, "the former shard refuses the key", function() return ask("?key=123456789") == 421 end)
+		sh:ok((configure:gsub(" 8 ", " 12 ")))
+		start(proxy:gsub(" &$", " -sf " .. haproxy))
+		workers.wait_ended(haproxy)
+		expect_routes_of_veena()
 	end)
 
 	redis.case("sends writes to the Redis primary through HAProxy", function(c)

@@ -195,6 +195,10 @@ _veena() {
   COMPREPLY=($(compgen -W "$words" -- "${COMP_WORDS[COMP_CWORD]}"))
   [ -n "${COMPREPLY[*]}" ] || COMPREPLY=($("${COMP_WORDS[0]}" __complete "$line" 2>/dev/null </dev/null))
   case ${COMPREPLY[0]-} in *=) compopt -o nospace 2>/dev/null ;; esac
+  # Bash replaces only the text after the last "=" of a word.
+  local word=${line##* }
+  word=${word#--*=}
+  case $word in *=*) COMPREPLY=("${COMPREPLY[@]#"${word%%=*}="}") ;; esac
 }
 complete -o default -F _veena veena
 ]]

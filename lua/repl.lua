@@ -108,7 +108,7 @@ local function run_statements(session, statements)
     end
     values.end_statement()
     local notes = slips.list_hidden(session)
-    notes[#notes + 1] = chunk and slips.find_state_comparison(text)
+    notes[#notes + 1] = chunk and slips.find_comparison(text)
     for _, note in ipairs(notes) do
       terminal.complain("note: " .. note)
     end

@@ -33,18 +33,18 @@ function columns.show(column, record)
   return value
 end
 
+-- For each list of columns, their `read` functions by name. A loop over many records reads absent fields all the time.
+---@type table<veena.Column[], table<string, function>>
+local readers = {}
+
 ---Returns the value of a column that the record has no field for, or nil.
 ---@param list veena.Column[]
 ---@param record table
 ---@param name any
 ---@return any
 function columns.derive(list, record, name)
-  for _, column in ipairs(list) do
-    if column.name == name and column.read then
-      return column.read(record)
-    end
-  end
-  return nil
+  local reader = readers[list][name]
+  return reader and reader(record)
 end
 
 ---Returns a column that shows a field of the API under another name.
@@ -209,6 +209,17 @@ local function show_min_in_sync(count, t)
   return count .. (t.min_in_sync_wanted and (" (%d wanted)"):format(t.min_in_sync_wanted) or "")
 end
 
+---The API has 0 for "forever", which a search for short retentions would select.
+---@type fun(t: table): number?
+local function read_retention(t)
+  if is_stateless(t) then
+    return nil
+  elseif t.retention_ms == 0 then
+    return math.huge
+  end
+  return t.retention_ms
+end
+
 ---@type veena.Column[]
 columns.TOPIC = {
   { name = "name" },
@@ -218,8 +229,8 @@ columns.TOPIC = {
   { name = "partitions", read = only_if(is_stored, "partitions") },
   { name = "replicas", read = only_if(is_stored, "replicas", 1) },
   { name = "min_in_sync", read = only_if(is_stored, "min_in_sync", 1), show = show_min_in_sync },
-  { name = "retention", read = only_if(is_stored, "retention_ms"),
-    show = function(ms) return ms == 0 and "forever" or output.duration_ms(ms) end },
+  { name = "retention", read = read_retention,
+    show = function(ms) return ms == math.huge and "forever" or output.duration_ms(ms) end },
   renamed("unclean_elections", "unclean", if_true("allowed")),
   { name = "write_without_lease", show = if_true("yes") },
 }
@@ -252,6 +263,13 @@ for _, column in ipairs{
   renamed("created", "created_at", function(at) return os.date("!%Y-%m-%d %H:%M:%S UTC", at) end),
 } do
   table.insert(columns.TOPIC, column)
+end
+
+for _, list in ipairs{ columns.MEMBER, columns.PARTITION, columns.TOPIC } do
+  readers[list] = {}
+  for _, column in ipairs(list) do
+    readers[list][column.name] = column.read
+  end
 end
 
 return columns

@@ -13,15 +13,43 @@ local IS_PLACEHOLDER = { [""] = true, ["-"] = true, none = true }
 
 local function do_nothing() end
 
+-- What one of each printed unit is as a number: sizes are in bytes, and ages in seconds.
+local UNITS = { B = 1, KiB = 1 << 10, MiB = 1 << 20, GiB = 1 << 30, TiB = 1 << 40, PiB = 1 << 50,
+  s = 1, m = 60, h = 3600, d = 86400, ms = 1, cores = 1, ["%"] = 1 }
+
+---Returns a quantity as a number and "yes" or "no" as a boolean. As text, "9 KiB" would sort after "10 GiB", and "no"
+---would be true in a condition.
+---@param cell any
+---@return any
+local function parse_cell(cell)
+  if cell == "yes" or cell == "no" then
+    return cell == "yes"
+  elseif type(cell) ~= "string" then
+    return cell
+  end
+  local total = 0
+  local rest = cell:gsub("(%d+%.?%d*) ?([%a%%]+) ?", function(count, unit)
+    if not UNITS[unit] then
+      return nil
+    end
+    total = total + tonumber(count) * UNITS[unit]
+    return ""
+  end)
+  if rest ~= "" then
+    return cell
+  end
+  return math.tointeger(total) or total
+end
+
 ---Returns the first cell under each title or label that `tell` prints, by its name as a field.
 ---@param tell function
 ---@return table<string, any>
 local function read_cells(tell)
   local cells = {}
   local function add(title, cell)
-    local name = title:lower():gsub("%W", "_")
+    local name = title:lower():gsub(" %(.*", ""):gsub("%W", "_")
     if cells[name] == nil and cell and not IS_PLACEHOLDER[cell] then
-      cells[name] = cell
+      cells[name] = parse_cell(cell)
     end
   end
   local _ <close> = terminal.override(output, "table", function(titles, rows)
@@ -46,6 +74,10 @@ local function read_row(tell, list, record)
   table.move({ record }, 1, #saved, 1, list)
   local cells = read_cells(tell)
   table.move(saved, 1, #saved, 1, list)
+  -- A printed size is rounded, and the reported one is exact.
+  for name, value in pairs(rawget(record, "stats") or {}) do
+    cells[name] = value
+  end
   return cells
 end
 

@@ -13,6 +13,7 @@ local options = require "veena.options"
 local output = require "veena.output"
 local rows = require "veena.repl.rows"
 local selector = require "veena.selector"
+local terminal = require "veena.terminal"
 local verbs = require "veena.verbs"
 local worker_names = require "veena.commands.worker_names"
 
@@ -34,9 +35,20 @@ end
 -- For each record or assignment, the names of the fields that the user has added. A command's table would hide them.
 local extended = setmetatable({}, { __mode = "k" })
 
+local has_warned = {} -- by the name of a column
+
 ---@param key any
 ---@param value any
 local function add_field(self, key, value)
+  -- A script that counts with `m.leaders = (m.leaders or 0) + 1` was written when the column was no field.
+  if value ~= nil and not has_warned[key] and key ~= "leader" then
+    local record = rawget(self, "record") or self
+    if rawget(record, key) == nil and columns.derive(records.columns(self), record, key) ~= nil then
+      has_warned[key] = true
+      terminal.complain(("warning: the field %s does not start as nil, but has the value of its column; \z
+        choose another name for your own field"):format(key))
+    end
+  end
   extended[self] = extended[self] or {}
   extended[self][key] = true
   rawset(self, key, value)
@@ -64,6 +76,8 @@ local Member = { __index = function(self, key) return columns.derive(columns.MEM
 function records.mark_result(verb, value)
   if verb.name == "members get" then
     setmetatable(value, Member)
+  elseif verb.name == "policy set" and value.params then
+    setmetatable(value, { __index = value.params })
   end
   mark_assignment(value)
   for _, item in ipairs(type(value) == "table" and value or {}) do

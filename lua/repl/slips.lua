@@ -9,17 +9,21 @@ local slips = {}
 local IS_ONLY_CONDITION = { online = true, offline = true, under_replicated = true, below_min_in_sync = true,
   records_lost = true }
 
----Returns a note if the text compares a field `state` with a condition of a partition.
+-- These columns are printed as words, and their fields are numbers.
+local UNIT_OF = { retention = "milliseconds, or math.huge for forever", heartbeat = "seconds" }
+
+---Returns a note if the text compares a field with a word that only its column shows.
 ---@param text string
 ---@return string?
-function slips.find_state_comparison(text)
+function slips.find_comparison(text)
   local list = tokens.scan(text)
   for at, token in ipairs(list) do
     local operator = tokens.text_at(list, at + 1)
-    local is_compared = token.text == "state" and tokens.text_at(list, at - 1) == "."
-      and (operator == "==" or operator == "~=")
+    local is_compared = tokens.text_at(list, at - 1) == "." and (operator == "==" or operator == "~=")
     local word = is_compared and (tokens.text_at(list, at + 2) or ""):match("^[\"'](.*)[\"']$")
-    if IS_ONLY_CONDITION[word] and tokens.text_at(list, at - 2) ~= "condition" then
+    if word and UNIT_OF[token.text] then
+      return ("the field `%s` is never %q; it is a number of %s"):format(token.text, word, UNIT_OF[token.text])
+    elseif token.text == "state" and IS_ONLY_CONDITION[word] and tokens.text_at(list, at - 2) ~= "condition" then
       return ("a partition's field `state` is never %q; its column STATE shows `condition.state`"):format(word)
     end
   end

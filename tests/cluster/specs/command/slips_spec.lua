@@ -45,6 +45,25 @@ describe("the REPL", function()
 		end)
 	end)
 
+	harness.case("gives quantities as numbers that compare correctly", ONE, function(c)
+		local sh = shell(c)
+		sh:ok("veena topics create kept --retention-ms forever")
+		with_screen(c, 120, 40, function(s)
+			assert.equal("false\n0", s:run('topic("kept").retention < 3600000, topic("kept").retention_ms'))
+			assert.matches("note: the field `retention` is never \"7d\"", s:run('topic("kept").retention == "7d"'))
+			assert.equal("number\nnumber", s:run("type(servers()[1].contact), type(status().up)"))
+			assert.matches("^%d+%-%d+ %d+:%d+:%d+$", s:run("log()[1].time"))
+			assert.matches("0%.1$", s:run('policy.set("rebalance").tolerance'))
+		end)
+	end)
+
+	harness.case("warns a script that keeps its own value under the name of a column", ONE, function(c)
+		local sh = shell(c)
+		local script = "veena -e 'm = member(\"n1\") m.%s = (m.%s or 0) + 1' 2>&1"
+		assert.matches("warning: the field leaders does not start as nil", sh:ok(script:format("leaders", "leaders")))
+		assert.equal("", sh:ok(script:format("count", "count")))
+	end)
+
 	harness.case("says which function a variable hides, and gives it back", ONE, function(c)
 		local sh = shell(c)
 		with_screen(c, 120, 40, function(s)
@@ -96,6 +115,16 @@ describe("the REPL", function()
 end)
 
 describe("the command", function()
+	harness.case("does not repeat a completed NAME= in bash", ONE, function(c)
+		local sh = shell(c)
+		sh:write("tab.sh", [[. <(veena completion bash)
+			COMP_LINE=$1 COMP_POINT=${#1} COMP_WORDS=($1) COMP_CWORD=3
+			_veena
+			echo "<${COMPREPLY[*]}>"]])
+		assert.equal("<max_disk=>\n", sh:ok("bash tab.sh 'veena settings set max_d'"))
+		assert.equal("<>\n", sh:ok("bash tab.sh 'veena settings set max_disk='"))
+	end)
+
 	harness.case("explains every setting and built-in parameter", ONE, function(c)
 		local sh = shell(c)
 		for name in pairs(c.nodes[1]:get("/v1/settings", 200).json) do

@@ -38,8 +38,8 @@ local SPARE = { 5, 4, 3, 9 } -- columns that can be missed where there is little
 local function describe_drain(m)
   local d = m.drain
   local bytes = d.bytes_total and (", %s of %s"):format(format_bytes(d.bytes_left), format_bytes(d.bytes_total)) or ""
-  return ("%s has %d of %d replicas left%s; %d moves are in flight"):format(m.id, d.replicas_left, d.replicas_total,
-    bytes, m.outbound_moves)
+  return ("%s has %d of %d %s left%s; %d moves are in flight"):format(m.id, d.replicas_left, d.replicas_total,
+    topic_kinds.of(m).replicas, bytes, m.outbound_moves)
 end
 
 local MEASURES = { delay = "delayed", avoid = "avoided", demote = "demoted", set_aside = "set aside" }

@@ -259,7 +259,8 @@ local create = {
   effects = { "outage" },
   run = function(c, call, request)
     write_topic(c, call, request, function(t, answer)
-      print(("created %s with %d partition%s"):format(t.name, t.partitions, t.partitions == 1 and "" or "s"))
+      local noun = topic_kinds.of(t).partition
+      print(("created %s with %d %s%s"):format(t.name, t.partitions, noun, t.partitions == 1 and "" or "s"))
       io.stdout:flush() -- Scripts compare the standard output, so the remark goes after it, to standard error.
       local waiting, fewest = count_waiting(c, t.name, answer.headers["x-veena-index"])
       if not t.stateless then

@@ -43,6 +43,12 @@ describe("a stateless topic", function()
 		assert.matches("running\n$", pipe "route jobs alice")
 		assert.matches("^partition +jobs/0\nstate +placed\ncondition +online\n", pipe "why jobs/0")
 		assert.matches("members +1 alive, 0 dead, 0 draining", pipe "status")
+
+		assert.matches("^created one with 1 shard\n", show "topics create one --partitions 1 --stateless")
+		assert.matches("^created two with 2 partitions\n", pipe "topics create two --partitions 2 --stateless")
+		pipe "--yes settings set max_moves=0" -- The drain must not finish before it is shown.
+		assert.matches(" has 1 of 1 shards left", show "--yes members decommission a")
+		assert.matches(" has 1 of 1 replicas left", pipe "members")
 		assert.equal("deleted jobs\n", show "--yes topics delete jobs")
 	end)
 

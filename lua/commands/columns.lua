@@ -158,11 +158,11 @@ end
 columns.PARTITION = {
   { name = "topic" },
   { name = "partition" },
-  renamed("shard", "partition"),
+  { name = "shard", read = function(a) return rawget(a, "stateless") and a.partition end },
   { name = "state",
     show = function(_, a) return conditions.of_partition(a).state .. (a.pinned and ", pinned" or "") end },
   { name = "leader", read = read_owner },
-  { name = "worker", read = read_owner },
+  { name = "worker", read = function(a) return rawget(a, "stateless") and read_owner(a) end },
   renamed("epoch", "leader_epoch"),
   { name = "cause", read = columns.cause_of },
 }
@@ -172,6 +172,8 @@ columns.PARTITION = {
 function columns.partition_row(a)
   local row = columns.row(columns.PARTITION, a)
   row.REPLICAS = describe_replicas(a)
+  row.SHARD = row.PARTITION -- The topic can be known as stateless where its assignment is not.
+  row.WORKER = row.LEADER
   return row
 end
 

@@ -205,6 +205,7 @@ function input.load_file(session, path, arguments)
     return nil, ("cannot read %s: %s"):format(name, read_error)
   end
   text = text:gsub(BOM, ""):gsub("^#[^\n]*", "")
+  require("veena.repl.records").note_own_fields(text)
   local chunk, syntax_error = load(text, (path == "-" and "=" or "@") .. name, "t", session.env)
   problem = syntax_error or find_stray_option(session, text, name, true)
   for _, argument in ipairs(arguments or {}) do

@@ -43,18 +43,21 @@ end
 
 ---Returns the first cell under each title or label that `tell` prints, by its name as a field.
 ---@param tell function
----@return table<string, any>
+---@return table<string, any> cells none from a table of several rows
+---@return table<string, boolean> names also those without a cell
 local function read_cells(tell)
   local cells = {}
+  local names = {}
   local function add(title, cell)
     local name = title:lower():gsub(" %(.*", ""):gsub("%W", "_")
+    names[name] = true
     if cells[name] == nil and cell and not IS_PLACEHOLDER[cell] then
       cells[name] = parse_cell(cell)
     end
   end
   local _ <close> = terminal.override(output, "table", function(titles, rows)
-    for i, title in ipairs(rows[1] and not rows[2] and titles or {}) do
-      add(title, rows[1][i])
+    for i, title in ipairs(titles) do
+      add(title, #rows == 1 and rows[1][i] or nil)
     end
   end)
   local _ <close> = terminal.override(output, "facts", function(facts)
@@ -64,7 +67,7 @@ local function read_cells(tell)
   end)
   local _ <close> = terminal.override(io, "stderr", { write = do_nothing })
   terminal.capture(tell)
-  return cells
+  return cells, names
 end
 
 ---Prints the list with only one of its records, since a printer may sort or group the rows.
@@ -74,25 +77,19 @@ local function read_row(tell, list, record)
   table.move({ record }, 1, #saved, 1, list)
   local cells = read_cells(tell)
   table.move(saved, 1, #saved, 1, list)
-  -- A printed size is rounded, and the reported one is exact.
-  for name, value in pairs(rawget(record, "stats") or {}) do
-    cells[name] = value
-  end
   return cells
 end
 
----Gives the table the cells that `read` returns, for the code that was typed at the prompt.
----@type fun(value: table, read: fun(): table<string, any>)
+---Gives the table the fields that `read` returns, for the code that was typed at the prompt.
+---@type fun(value: table, read: fun(name: string): any)
 local function add_cells(value, read)
   local metatable = getmetatable(value) or {}
   local index = metatable.__index
-  local cells
   function metatable.__index(self, key)
     if type(key) ~= "string" or debug.getinfo(2, "S").source ~= "=input" then
       return index and index(self, key)
     end
-    cells = cells or read()
-    return cells[key]
+    return read(key)
   end
   setmetatable(value, metatable)
 end
@@ -104,12 +101,30 @@ function printed.add_fields(result, list, tell)
   if type(result) ~= "table" then
     return
   end
+  local all_cells, names
+  -- A loop that tests an absent field must not print every row by itself.
+  local function is_printed(name)
+    if not names then
+      all_cells, names = read_cells(tell)
+    end
+    return names[name]
+  end
   if list ~= result and (list[1] or not getmetatable(result)) then
-    add_cells(result, function() return read_cells(tell) end)
+    add_cells(result, function(name) return is_printed(name) and all_cells[name] end)
   end
   for _, record in ipairs(list) do
     if type(record) == "table" and not getmetatable(record) then
-      add_cells(record, function() return read_row(tell, list, record) end)
+      local cells
+      add_cells(record, function(name)
+        local stats = rawget(record, "stats")
+        if stats and stats[name] then -- A printed size is rounded, and the reported one is exact.
+          return stats[name]
+        elseif not is_printed(name) then
+          return nil
+        end
+        cells = cells or read_row(tell, list, record)
+        return cells[name]
+      end)
     end
   end
 end

@@ -13,7 +13,6 @@ local options = require "veena.options"
 local output = require "veena.output"
 local rows = require "veena.repl.rows"
 local selector = require "veena.selector"
-local terminal = require "veena.terminal"
 local verbs = require "veena.verbs"
 local worker_names = require "veena.commands.worker_names"
 
@@ -23,32 +22,50 @@ local records = {}
 
 local Record, List, Assignment = { __name = "record" }, { __name = "list" }, {}
 
+-- ---- columns as fields ----
+
+local is_users_field = {} ---@type table<string, boolean>
+
+---Finds the fields that the code starts for itself, as `m.leaders = (m.leaders or 0) + 1` does. Such code relies on
+---nil, so the column of that name is no field for it. An assignment's `leader` was a field before the others.
+---@param text string
+---@param is_alone boolean? forget the code that came before
+function records.note_own_fields(text, is_alone)
+  if is_alone then
+    is_users_field = {}
+  end
+  for name in text:gmatch("%.([%l_]+)%s*=[^=]") do
+    local is_tested = text:find("%." .. name .. "%s+or%s") or text:find("not%s+[%w_.%[%]]+%." .. name .. "%f[^%w_]")
+      or text:find("%." .. name .. "%s*[=~]=%s*nil")
+    if is_tested and name ~= "leader" then
+      is_users_field[name] = true
+    end
+  end
+end
+
+---@type fun(list: veena.Column[], record: table, name: any): any
+local function derive(list, record, name)
+  if is_users_field[name] then
+    return nil
+  end
+  return columns.derive(list, record, name)
+end
+
 -- ---- assignments ----
 
 -- The columns are not stored, so that an assignment still encodes as the API returned it.
 ---@param key any
 ---@return any
 function Assignment.__index(self, key)
-  return columns.derive(columns.PARTITION, self, key)
+  return derive(columns.PARTITION, self, key)
 end
 
 -- For each record or assignment, the names of the fields that the user has added. A command's table would hide them.
 local extended = setmetatable({}, { __mode = "k" })
 
-local has_warned = {} -- by the name of a column
-
 ---@param key any
 ---@param value any
 local function add_field(self, key, value)
-  -- A script that counts with `m.leaders = (m.leaders or 0) + 1` was written when the column was no field.
-  if value ~= nil and not has_warned[key] and key ~= "leader" then
-    local record = rawget(self, "record") or self
-    if rawget(record, key) == nil and columns.derive(records.columns(self), record, key) ~= nil then
-      has_warned[key] = true
-      terminal.complain(("warning: the field %s does not start as nil, but has the value of its column; \z
-        choose another name for your own field"):format(key))
-    end
-  end
   extended[self] = extended[self] or {}
   extended[self][key] = true
   rawset(self, key, value)
@@ -68,7 +85,7 @@ local function mark_assignment(value)
   return value
 end
 
-local Member = { __index = function(self, key) return columns.derive(columns.MEMBER, self, key) end }
+local Member = { __index = function(self, key) return derive(columns.MEMBER, self, key) end }
 
 -- Gives the fields of its columns to a command's result that is a member or an assignment, or to those in its list.
 ---@param verb table
@@ -111,7 +128,7 @@ function Record.__index(self, key)
   local record = rawget(self, "record")
   local value = record[key]
   if value == nil then
-    value = columns.derive(COLUMNS_OF[rawget(self, "plural")], record, key)
+    value = derive(COLUMNS_OF[rawget(self, "plural")], record, key)
   end
   if value ~= nil then
     return value

@@ -4,6 +4,7 @@ local client = require "veena.client"
 local contexts = require "veena.contexts"
 local locals = require "veena.repl.locals"
 local options = require "veena.options"
+local records = require "veena.repl.records"
 local spellings = require "veena.spellings"
 
 local CONNECTION = { "context", "password-stdin", table.unpack(contexts.FIELDS) }
@@ -74,6 +75,7 @@ function sessions.new(global)
   ---@return function? chunk
   ---@return string? problem
   function session.load(text)
+    records.note_own_fields(text, session.is_at_prompt)
     return session.locals:load(text, session.env)
   end
 

@@ -19,8 +19,9 @@ describe("the REPL", function()
 			'member("n1").state, members()[2].raft, members()[2].leaders'))
 		assert.equal("1\n1\n3\ntrue\n", evaluate('topic("orders").min_in_sync, topics()[2].replicas, ' ..
 			'topic("jobs").shards, topic("jobs").min_in_sync == nil'))
-		assert.equal("n1\nn1\n1\nplaced\n", evaluate('assignments("orders")[1].leader, leader("orders/0").worker, ' ..
-			'topic("orders"):assignments()[2].shard, assignments("orders")[1].state'))
+		assert.equal("n1\ntrue\n1\nplaced\n", evaluate('assignments("orders")[1].leader, ' ..
+			'leader("orders/0").worker == nil, ' ..
+			'topic("jobs"):assignments()[2].shard, assignments("orders")[1].state'))
 		for expression, command in pairs { ['member("n1")'] = "members get n1", ['topic("orders")'] = "topics get orders" } do
 			for label in ("\n" .. sh:ok("veena --style terminal " .. command):gsub("\n\n.*", "")):gmatch("\n(%l[%l ]-)  ") do
 				assert.equal("true\n", evaluate(("%s.%s ~= nil"):format(expression, (label:gsub(" ", "_")))), label)
@@ -57,11 +58,16 @@ describe("the REPL", function()
 		end)
 	end)
 
-	harness.case("warns a script that keeps its own value under the name of a column", ONE, function(c)
+	harness.case("lets a script keep its own value under the name of a column", ONE, function(c)
 		local sh = shell(c)
-		local script = "veena -e 'm = member(\"n1\") m.%s = (m.%s or 0) + 1' 2>&1"
-		assert.matches("warning: the field leaders does not start as nil", sh:ok(script:format("leaders", "leaders")))
-		assert.equal("", sh:ok(script:format("count", "count")))
+		sh:ok("veena topics create orders")
+		sh:write("count.lua", [[local m = member("n1")
+			m.leaders = (m.leaders or 0) + 1
+			if not m.address then m.address = "mine" end
+			print(m.leaders, m.address, m.state)]])
+		assert.equal("1\tmine\tup\n", sh:ok("veena run count.lua 2>&1"))
+		assert.equal("1\n", sh:ok([[veena -e 'm = member("n1") m.leaders = (m.leaders or 0) + 1 return m.leaders']]))
+		assert.equal("3\n", sh:ok([[veena -e 'return member("n1").leaders or 0']]))
 	end)
 
 	harness.case("says which function a variable hides, and gives it back", ONE, function(c)

@@ -202,7 +202,7 @@ $(B)/gen/version.list: .FORCE
 # ---- objects, archives and programs of each variant ----
 
 define variant_rules
-$(B)/$1/obj/%.o: src/%.c $(B)/$1/flags
+$(B)/$1/obj/%.o: src/%.c $(B)/$1/flags | $(B)/$1/libraries
 	@mkdir -p $$(@D)
 	$$(say) "CC $1 $$<"
 	$$(Q)$$(call compile,$1)
@@ -220,6 +220,9 @@ $(B)/$1/gen/%.o: $(B)/gen/%.c $(B)/$1/flags
 
 $(B)/$1/flags: .FORCE
 	$$(call keep,$$@,$$(call compiler,$1) $$(LDFLAGS))
+
+$(B)/$1/libraries: contrib/libraries.h $(B)/$1/flags
+	$$(Q)$$(call compiler,$1) -E -o /dev/null $$< && touch $$@
 
 $(B)/$1/veenad: $$(call archives_of,$1,daemon)
 	$$(say) "LD $1 $$@"

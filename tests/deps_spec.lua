@@ -65,3 +65,21 @@ describe("install-deps with apt", function()
 		assert.equal("started\n" .. DISABLED .. "usr/sbin/policy-rc.d\n", install_service("program usr/sbin/policy-rc.d :"))
 	end)
 end)
+
+describe("the build", function()
+	local function check_libraries(curl_version)
+		local pipe <close> = assert(io.popen(([[
+			dir=$(mktemp -d) && mkdir "$dir/curl" && echo '#define LIBCURL_VERSION_NUM %s' >"$dir/curl/curlver.h" &&
+			MAKEFLAGS= make --no-print-directory B="$dir/build" CPPFLAGS="-I$dir" "$dir/build/release/obj/base/wake.o" 2>&1
+			status=$?; rm -r "$dir"; exit $status
+		]]):format(curl_version)))
+		return pipe:read("a")
+	end
+
+	it("names a library that is too old before it compiles anything", function()
+		local out = check_libraries("0x074f01")
+		assert.matches("libcurl is too old: veena needs 7.80 or later", out, 1, true)
+		assert.not_matches("CC release", out)
+		assert.equal("CC release src/base/wake.c\n", check_libraries("0x075000"))
+	end)
+end)

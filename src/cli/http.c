@@ -6,6 +6,7 @@
  *     -> nil, "unreachable" or "broken", message
  *
  * "unreachable": no byte of the request can have reached a server, so another may be asked. "broken": it may have. */
+#define CURL_DISABLE_DEPRECATION /* CURLOPT_PROTOCOLS works in every libcurl, and its successor only from 7.85 on. */
 #include <curl/curl.h>
 #include <lauxlib.h>
 #include <stdbool.h>
@@ -162,7 +163,7 @@ static int prepare(lua_State *L)
 	curl_easy_reset(h);
 	const char *method = option(L, "method");
 	curl_easy_setopt(h, CURLOPT_URL, option(L, "url"));
-	curl_easy_setopt(h, CURLOPT_PROTOCOLS_STR, "http,https");
+	curl_easy_setopt(h, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
 	lua_getfield(L, 1, "no_proxy");
 	if (lua_toboolean(L, -1) || connect_url_is_loopback(option(L, "url")))
 		curl_easy_setopt(h, CURLOPT_PROXY, "");
@@ -170,7 +171,9 @@ static int prepare(lua_State *L)
 	x->is_write = strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0;
 	curl_easy_setopt(h, CURLOPT_PREREQFUNCTION, on_connected);
 	curl_easy_setopt(h, CURLOPT_PREREQDATA, x);
+#if LIBCURL_VERSION_NUM >= 0x075700
 	curl_easy_setopt(h, CURLOPT_QUICK_EXIT, 1L); /* After a timeout, do not wait for a hung DNS lookup. */
+#endif
 	curl_easy_setopt(h, CURLOPT_CUSTOMREQUEST, method);
 	curl_easy_setopt(h, CURLOPT_NOBODY, (long)(strcmp(method, "HEAD") == 0));
 	lua_getfield(L, 1, "body");

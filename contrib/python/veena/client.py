@@ -4,7 +4,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import contextvars
-import copy
 import functools
 import http.client
 import json
@@ -14,12 +13,13 @@ import ssl
 from typing import Any, Callable, Iterator, Mapping, NoReturn, Sequence
 
 from . import hedge
-from .connection import port_of
+from .connection import Unsent, port_of
 from .servers import Servers, Target
 
 DEFAULT_URL = "http://127.0.0.1:7942"
 TIMEOUT_S = 3.0
 UNUSABLE = ("no_leader", "not_ready", "stale", "stopped", "other_cluster")  # The server cannot serve this client.
+URLS_IN_PICKLE = "_Client__urls"  # A pickle of 0.7.0 has its list here, and possibly an older one in its Servers.
 
 # The path of a request that `keeps_lease`, while it passes through an override of `request` without that keyword.
 lease_path: contextvars.ContextVar[str | None] = contextvars.ContextVar("veena_lease_path", default=None)
@@ -104,8 +104,9 @@ class Client:
     def __init__(self, urls: str | Sequence[str], *, token_file: str = "", token: str = "", user: str = "",
                  password: str = "", cacert: str = "", learn_servers: bool = True) -> None:
         parsed = _parse_urls(urls)
-        self._servers = Servers(list(parsed), learn_servers)
-        with contextlib.suppress(AttributeError):  # A subclass may compute the list.
+        self._servers = Servers(parsed, learn_servers)
+        # A subclass may store the list itself. Its `urls` may also be read-only, or need attributes that it sets later.
+        with contextlib.suppress(AttributeError):
             self.urls = parsed
         self._token_file, self._cacert = token_file, cacert
         self._authorization = ""
@@ -138,33 +139,34 @@ class Client:
             if "learn_servers" not in str(error):
                 raise
         client = create()
-        if learning == "off" and hasattr(client, "_servers"):
+        if learning == "off":
             client._servers.may_learn = False
         return client
 
+    @functools.cached_property
+    def _servers(self) -> Servers:
+        """Only a pickle of 0.5.0 comes here, and a test double that does not call __init__."""
+        return Servers(vars(self).get("urls", []), may_learn=True)
+
     @property
     def urls(self) -> list[str]:
-        """The configured servers. After an assignment, the next request goes to the first."""
-        return self.__urls
+        """The configured servers. After an assignment, the next request goes to the first.
+
+        Copies of a client share their servers, and what they learn about them, until one is assigned others.
+        """
+        return vars(self).get(URLS_IN_PICKLE) or self._servers.urls
 
     @urls.setter
     def urls(self, urls: Sequence[str]) -> None:
         parsed = _parse_urls(urls)
-        self.__urls = urls if isinstance(urls, list) and urls == parsed else parsed  # The caller may change it later.
-        if hasattr(self, "_servers"):  # A test double need not call __init__.
-            self._servers.configure(list(parsed))
-
-    def __copy__(self) -> Client:
-        """A copy chooses its servers by itself."""
-        other = object.__new__(type(self))
-        other.__dict__.update(self.__dict__)
-        if hasattr(self, "_servers"):
-            other._servers = copy.copy(self._servers)
-        return other
+        if isinstance(urls, list) and urls == parsed:
+            parsed = urls  # The caller may change it later.
+        self._servers = self._servers.with_urls(parsed)
+        vars(self).pop(URLS_IN_PICKLE, None)
 
     def count_addresses(self) -> int:
         """Returns how many requests it takes to try every configured address."""
-        return self._servers.count() if hasattr(self, "_servers") else len(self.urls)
+        return self._servers.count(self.urls)
 
     def request(self, method: str, path: str, body: object = None, *, headers: Mapping[str, str] | None = None,
                 timeout: float | None = TIMEOUT_S, keeps_lease: bool = False) -> Any:
@@ -199,7 +201,7 @@ class Client:
         """
         with self._use_server(False, is_stream=True) as target:
             with self._send(target, "GET", path, None, {}, timeout) as response:
-                while self._servers.is_current(target) and (line := response.readline()):
+                while target.servers.is_current(target) and (line := response.readline()):
                     event = json.loads(line)
                     if event["op"] == "error":
                         raise _Rejected(Error(event["error"], event["code"], 503))
@@ -213,10 +215,12 @@ class Client:
     def _use_server(self, keeps_lease: bool, is_stream: bool) -> Iterator[Target]:
         """Yields where a request goes, and decides from its outcome where the next one does."""
         self._reload_files()
-        self._servers.follow(self.urls)
-        target = self._servers.pick(keeps_lease, is_stream)
+        target = self._servers.pick(self.urls, keeps_lease, is_stream)
         try:
             yield target
+        except Unsent as error:
+            target.connection.close()
+            raise Error(f"{target.connection.url.partition('://')[2]}: {error}") from error.__cause__
         except (OSError, http.client.HTTPException, ValueError) as error:
             self._move_on(target, Error(""), is_reusable=False)
             raise Error(f"{target.connection.url.partition('://')[2]}: {error}") from error
@@ -229,15 +233,15 @@ class Client:
         except BaseException:
             target.connection.close()
             raise
-        self._servers.keep(target)
+        target.servers.keep(target)
 
     def _move_on(self, target: Target, error: Error, is_reusable: bool) -> None:
         if error.status is None or error.code in UNUSABLE:
-            self._servers.leave(target)
+            target.servers.leave(target)
         elif error.status >= 500 or error.status == 401:
-            self._servers.advance(target)
+            target.servers.advance(target)
         if is_reusable:
-            self._servers.keep(target)
+            target.servers.keep(target)
         else:
             target.connection.close()
 

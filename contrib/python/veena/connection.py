@@ -3,6 +3,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import errno
 import http.client
 import socket
 import ssl
@@ -17,6 +18,10 @@ CONNECT_TIMEOUT_S = 3.0
 FALLBACK_S = 0.5  # how long one address of a name may hang before the next is tried
 IDLE_MAX_S = 30.0  # less than the server's limit
 PARTIAL_CHAIN = 0x80000  # ssl.VERIFY_X509_PARTIAL_CHAIN, which Python 3.9 lacks
+
+
+class Unsent(Exception):
+    """The request could not be sent to any server, so it says nothing about this one."""
 
 
 def make_context(pem: str | None) -> ssl.SSLContext:
@@ -98,6 +103,10 @@ class Connection:
         setattr(self._http, "_create_connection", self._dial)
         try:
             self._http.connect()
+        except OSError as error:
+            if error.errno in (errno.EMFILE, errno.ENFILE):
+                raise Unsent(error) from error
+            raise
         finally:
             delattr(self._http, "_create_connection")  # The cycle would delay the closing of an unused connection.
         connected: socket.socket = self._http.sock
@@ -106,9 +115,16 @@ class Connection:
     def send(self, method: str, path: str, body: bytes | None, headers: Mapping[str, str],
              timeout: float | None) -> http.client.HTTPResponse:
         """Sends a request once. `timeout` limits each wait for the server."""
+        if timeout is not None and timeout < 0:
+            raise Unsent("the timeout is negative")
         self._socket = self._http.sock or self._connect(timeout)
         self._socket.settimeout(timeout)
-        self._http.request(method, self._prefix + path, body, {**headers, **self._headers})
+        try:
+            self._http.request(method, self._prefix + path, body, {**headers, **self._headers})
+        except (http.client.InvalidURL, ValueError) as error:  # It validates the whole head before it sends a byte.
+            if isinstance(error, OSError):  # An error of TLS can be both.
+                raise
+            raise Unsent(error) from error
         self._used = time.monotonic()
         return self._http.getresponse()
 

@@ -32,6 +32,7 @@ class Links:
 class Target:
     """Where one request goes."""
 
+    servers: Servers  # The client may be assigned others while the request is in flight.
     connection: Connection
     at: int  # the position in the configured URLs
     keeps_lease: bool
@@ -48,7 +49,9 @@ class Servers:
 
     def __init__(self, urls: list[str], may_learn: bool, pem: str | None = None) -> None:
         self.learns = False  # The last list was usable in full.
-        self.urls, self.may_learn = urls, may_learn
+        self.urls = urls  # The program may change or empty this list at any time, and a subclass may compute another.
+        self._in_use = list(urls)  # as the last request saw them
+        self.may_learn = may_learn
         self._names = Names()
         self._pem, self._context = pem, None if pem is None else make_context(pem)
         self._at, self._learned_url = 0, ""  # The configured URL is in use unless the other is set.
@@ -62,11 +65,12 @@ class Servers:
 
     def __reduce__(self) -> tuple[object, ...]:
         """A copy for another process has no connections."""
-        return Servers, (self.urls, self.may_learn, self._pem)
+        return Servers, (self.urls or self._in_use, self.may_learn, self._pem)
 
     def reset_after_fork(self) -> None:
         self._changed = threading.Condition()
         self._links = Links()
+        self._earlier_streams: weakref.WeakSet[Connection] = weakref.WeakSet()  # opened before `with_urls`
         self._is_searching = False
 
     def trust(self, pem: str) -> None:
@@ -75,40 +79,43 @@ class Servers:
             self._pem, self._context = pem, context
             self._links.idle.clear()
 
-    def configure(self, urls: list[str]) -> None:
+    def with_urls(self, urls: list[str]) -> Servers:
+        """Returns servers that start at the first of these URLs. Copies of the client keep the present ones."""
+        other = Servers(urls, self.may_learn)
         with self._changed:
-            self.urls, self._at, self._learned_url, self._was_listed = urls, 0, "", False
-
-    def follow(self, urls: Sequence[str]) -> None:
-        """Takes over a list that the program has changed in place, or that a subclass of Client computes."""
-        if urls and list(urls) != self.urls:
-            with self._changed:
-                self.urls = list(urls)
+            other._pem, other._context, other._names = self._pem, self._context, self._names
+            other._cluster, other._learned, other.learns = self._cluster, self._learned, self.learns
+            other._is_proxied = self._is_proxied
+            other._earlier_streams = self._earlier_streams | self._links.streams
+        return other
 
     def may_be_balanced(self) -> bool:
         """Returns whether the address in use may be a load balancer's."""
         return self._is_proxied and not self._learned_url
 
-    def count(self) -> int:
+    def count(self, urls: Sequence[str]) -> int:
         """Returns how many requests it takes to try every configured address."""
-        return len(self.urls) * max(1, *(len(self._names.known(host_of(url))) for url in self.urls))
+        urls = urls or self._in_use
+        return len(urls) * max([1, *(len(self._names.known(host_of(url))) for url in urls)])
 
     def _connect(self, url: str, only_ip: str = "") -> Connection:
         if not self._context and url.startswith("https:"):
             self._context = make_context(None)
         # no_proxy can name only the addresses that the user knows, so learned ones follow those.
-        proxy = find_proxy(url) if any(map(find_proxy, self.urls)) else None
+        proxy = find_proxy(url) if any(map(find_proxy, self._in_use)) else None
         return Connection(url, self._names, self._context, proxy, only_ip)
 
     def _current_url(self) -> str:
-        return self._learned_url or self.urls[self._at % len(self.urls)]
+        return self._learned_url or self._in_use[self._at % len(self._in_use)]
 
-    def pick(self, keeps_lease: bool, is_stream: bool) -> Target:
-        """Returns where the next request goes, once a search has ended."""
-        for url in *self.urls, *self._learned:
+    def pick(self, urls: Sequence[str], keeps_lease: bool, is_stream: bool) -> Target:
+        """Returns where the next request goes, once a search has ended. `urls` is what the client's attribute gives."""
+        in_use = list(urls or self._in_use)
+        for url in *in_use, *self._learned:
             self._names.refresh(host_of(url))
         with self._changed:
             self._changed.wait_for(lambda: not self._is_searching)
+            self._in_use = in_use
             url = self._current_url()
             idle = self._links.idle.get((url, keeps_lease), [])
             while idle and not idle[-1].is_reusable():
@@ -116,7 +123,7 @@ class Servers:
             connection = idle.pop() if idle else self._connect(url)
             if is_stream:
                 self._links.streams.add(connection)
-            return Target(connection, self._at, keeps_lease, self._links, self._context)
+            return Target(self, connection, self._at, keeps_lease, self._links, self._context)
 
     def is_current(self, target: Target) -> bool:
         return target.links is self._links
@@ -138,7 +145,7 @@ class Servers:
                 return
             if self._learned_url:  # The configured servers may be gone.
                 self._start_search(self._learned_url)
-            self._at, self._learned_url = (self._at + 1) % len(self.urls), ""
+            self._at, self._learned_url = (self._at + 1) % len(self._in_use), ""
 
     def leave(self, target: Target) -> None:
         """Gives up an address that has failed. Requests that were in flight together count as one failure."""
@@ -149,8 +156,11 @@ class Servers:
             target.links.idle.clear()
             for stream in target.links.streams:
                 stream.interrupt()
+            for stream in self._earlier_streams:
+                if stream.url == target.connection.url:
+                    stream.interrupt()
             self._names.demote(host_of(target.connection.url), target.connection.ip)
-            self._at, self._learned_url = (target.at + 1) % len(self.urls), ""
+            self._at, self._learned_url = (target.at + 1) % len(self._in_use), ""
             self._start_search(target.connection.url)
 
     def _start_search(self, failed_url: str) -> None:
@@ -165,15 +175,15 @@ class Servers:
         return any(map(is_loopback_host, [host, *self._names.known(host)[:1]]))
 
     def _may_use(self, learned_url: str) -> bool:
-        return not self._is_loopback(learned_url) or any(map(self._is_loopback, self.urls))
+        return not self._is_loopback(learned_url) or any(map(self._is_loopback, self._in_use))
 
     def learn(self, cluster: str, listed: object) -> None:
         """Takes the field `servers` of the response to a registration or heartbeat. Older servers do not send it."""
         self._cluster = cluster
         if not isinstance(listed, list):
             return
-        scheme = "https://" if any(url.startswith("https:") for url in self.urls) else "http://"
-        configured = {_join(host, port_of(url)) for url in self.urls
+        scheme = "https://" if any(url.startswith("https:") for url in self._in_use) else "http://"
+        configured = {_join(host, port_of(url)) for url in self._in_use
                       for host in (host_of(url), *self._names.known(host_of(url)))}
         urls, is_whole = [], True
         for item in listed[:SERVERS_MAX]:
@@ -192,7 +202,7 @@ class Servers:
             self._names.refresh(host_of(url))
 
     def _list_candidates(self, failed_url: str) -> list[search.Candidate]:
-        urls: list[tuple[int | None, str]] = list(enumerate(self.urls))
+        urls: list[tuple[int | None, str]] = list(enumerate(self._in_use))
         urls += [(None, url) for url in self._learned if self._may_use(url)]  # It may have been resolved only since.
         candidates = []
         for at, url in urls:

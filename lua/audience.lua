@@ -11,6 +11,13 @@ local audience = {}
 ---@type "script"|"command"|"prompt"
 audience.source = "script"
 
+---Whether input was waiting on the terminal when veena started, as under `ssh -tt HOST <<END`. That input is the rest
+---of a script, which a question would consume. What a person types or pastes later skips no question.
+audience.is_fed = false
+
+---Whether the REPL reads the terminal. That also holds while it runs a script.
+audience.has_prompt = false
+
 -- The value says whether the shell passes the path of each program that it starts in the variable `_`.
 local SHELLS = { bash = true, zsh = true, ksh = false, mksh = false, sh = false, dash = false, ash = false,
   fish = false, csh = false, tcsh = false, nu = false }
@@ -104,8 +111,7 @@ function audience.is_person()
   if not (term.is_terminal("stdin") and term.is_terminal("stderr")) then
     return false
   end
-  -- Lines that already wait on the terminal are the rest of a pasted script, and a question would consume them.
-  if term.has_input() then
+  if audience.is_fed then
     return false
   end
   return audience.source == "prompt" or audience.source == "command" and is_foreground_job()

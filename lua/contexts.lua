@@ -5,6 +5,7 @@ local client = require "veena.client"
 local credentials = require "veena.credentials"
 local files = require "veena.files"
 local json = require "veena.json"
+local json_errors = require "veena.json_errors"
 
 local DEFAULT_URL = "http://127.0.0.1:7942"
 local VARIABLES = { url = "VEENA_URL", cacert = "VEENA_CACERT", user = "VEENA_USER", password = "VEENA_PASSWORD",
@@ -50,8 +51,9 @@ function contexts.read()
   if not (text and text:find("%S")) then
     return { contexts = {} }
   end
-  local saved, problem = json.decode((text:gsub("^\xef\xbb\xbf", "")))
-  problem = problem or find_problem(saved)
+  text = text:gsub("^\xef\xbb\xbf", "")
+  local saved, problem = json.decode(text)
+  problem = json_errors.describe(text) or problem or find_problem(saved)
   if problem then
     client.fail(EXIT.USAGE, ("%s: %s"):format(path, problem))
   end
@@ -151,12 +153,13 @@ end
 
 -- Returns the options that a printed command needs to reach the same cluster with the same login. None is a secret.
 ---@param flags table the global options as typed, without a password in the URL or the user
----@return string[] options each with its value, quoted for a shell
+---@return string[] words the options and their values
 local function list_connection_words(flags)
   local words = {}
   for _, field in ipairs{ "context", table.unpack(contexts.FIELDS) } do
     if flags[field] then
-      table.insert(words, ("--%s %s"):format(field, files.shell_word(flags[field])))
+      table.insert(words, "--" .. field)
+      table.insert(words, flags[field])
     end
   end
   return words

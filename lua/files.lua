@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 
 local files = {}
 
@@ -34,6 +35,25 @@ function files.read(name, most)
   file:close()
   if not text then
     client.fail(EXIT.FAILED, name .. " cannot be read")
+  end
+  return text
+end
+
+---Reads a file that is sent to a server, and fails without reading more than the server accepts.
+---@param name string "-" is standard input
+---@param limit integer bytes
+---@param rule string the limit as the message gives it, such as "a policy can have at most 512 KiB"
+---@return string? text
+---@return string? problem why the file cannot be read
+function files.read_limited(name, limit, rule)
+  local ok, text = pcall(files.read, name, limit + 1)
+  if not ok then
+    local failure = text --[[@as any]]
+    return nil, failure.message or error(failure, 0)
+  elseif not text then
+    return nil, "standard input cannot be read"
+  elseif #text > limit then
+    client.fail(EXIT.FAILED, ("%s is too large: %s"):format(name == "-" and "standard input" or name, rule))
   end
   return text
 end
@@ -91,17 +111,11 @@ function files.quoted(text)
   return "'" .. text:gsub("'", "'\\''") .. "'"
 end
 
----Returns a path as a word of a command that a hint prints, with quotes only if it needs them.
+---Scripts of 0.7.0 may call this. A printed command is built by command_line.lua.
 ---@param path string
 ---@return string
 function files.shell_word(path)
-  if path:find("^%-.") then
-    path = "./" .. path
-  end
-  if path:find("^[%w_./@%%+:,-]+$") then
-    return path
-  end
-  return files.quoted(path)
+  return command_line.quote(command_line.path(path))
 end
 
 ---Creates a directory and its parents. Writing a file there reports a failure.
@@ -137,9 +151,9 @@ end
 
 -- A policy's text. What an editor saved in another encoding is named here; a server could only say that a body is odd.
 function files.read_policy(name)
-  local text = files.read(name, POLICY_BYTES_MAX + 1)
-  if #text > POLICY_BYTES_MAX then
-    client.fail(EXIT.FAILED, name .. " is not a readable file of at most 512 KiB")
+  local text, problem = files.read_limited(name, POLICY_BYTES_MAX, "a policy can have at most 512 KiB")
+  if not text then
+    return client.fail(EXIT.FAILED, problem)
   elseif not utf8.len(text) or text:find("\0", 1, true) then
     client.fail(EXIT.FAILED, name .. " is not valid UTF-8; save it as UTF-8")
   end

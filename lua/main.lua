@@ -17,6 +17,10 @@ local function connect(flags)
 end
 
 local function run(args)
+  if term.is_terminal("stdin") then
+    io.stdin:setvbuf("no") -- The lines after those that veena reads belong to the shell.
+    audience.is_fed = term.has_input()
+  end
   if args[1] == "__complete" then
     return require("veena.completion").print(args[2] or "", connect)
   elseif args[1] == "__supervisor" then
@@ -42,6 +46,9 @@ end
 local ok, result = pcall(run, ...)
 if ok then
   return result
+elseif result == "not enough memory" then
+  terminal.complain("veena: out of memory; give the command more memory, or a smaller input")
+  return EXIT.FAILED
 elseif type(result) ~= "table" or not result.exit then
   error(terminal.escape(tostring(result)), 0)
 elseif result.message then

@@ -1,5 +1,6 @@
 -- `veena help CODE` and `veena help docs/PAGE`, which print from the copy of the manual in this program.
 
+local command_line = require "veena.command_line"
 local error_codes = require "veena.codes"
 local markdown = require "veena.manual.markdown"
 local moved = require "veena.manual.moved"
@@ -280,9 +281,9 @@ function manual.point_from(message, code)
   end
   local link = message:match("%f[%w/]docs/[%w/_-]+%.md#?[%w_-]*")
   if link and pages[follow_move(link)] then -- The path may also be a file of the user's.
-    terminal.complain(("`veena help %s` shows that text."):format(link))
+    terminal.complain(command_line.hint("help", link) .. " shows that text.")
   elseif code and markdown.rows(pages[TROUBLESHOOTING], code)[1] then
-    terminal.complain(("`veena help %s` says what to do."):format(code))
+    terminal.complain(command_line.hint("help", code) .. " says what to do.")
   end
 end
 

@@ -112,7 +112,7 @@ local function run_statements(session, statements)
     for _, note in ipairs(notes) do
       terminal.complain("note: " .. note)
     end
-    if code ~= 0 and table.concat(statements, "", i + 1):find("%S") then
+    if code ~= 0 and (edit.drop_aside() .. table.concat(statements, "", i + 1)):find("%S") then
       terminal.complain("the rest of the block was not run")
     end
     if code ~= 0 or is_over then
@@ -123,6 +123,7 @@ end
 
 local function from_terminal(session)
   session.is_at_prompt = true
+  audience.has_prompt = true
   session.client:password() -- now, and not in the middle of a line that is being completed
   local home = os.getenv("HOME")
   edit.open(home and home .. "/" .. HISTORY or nil)
@@ -135,6 +136,7 @@ local function from_terminal(session)
     return completer.complete(session, pending .. typed)
   end
   while true do
+    audience.is_fed = audience.is_fed and term.has_input()
     local prompt = output.clean(contexts.label(session.global) or ""):sub(-60)
     local typed, why = edit.read(prompt .. (pending == "" and "> " or ">> "), complete)
     if why == "end" then

@@ -47,6 +47,15 @@ function terminal.escape(text, replace)
   return (text:gsub("\r\n", "\n"):gsub("[\0-\8\11-\31]", terminal.hex))
 end
 
+-- Lua puts the position of the running function before an error. One in veena's own modules means nothing to a user.
+---@param message string
+---@return string
+function terminal.hide_positions(message)
+  return (message:gsub("%f[%w_./-]lua/([%w_/]+)%.lua:%d+: ", function(module)
+    return package.loaded["veena." .. module:gsub("/", ".")] and ""
+  end))
+end
+
 -- The line that `print` would write, without its line break.
 ---@param ... any
 ---@return string
@@ -121,6 +130,7 @@ end
 
 ---@param message string
 function terminal.complain(message)
+  message = terminal.hide_positions(message)
   terminal.write_trusted(io.stderr, terminal.escape(message), "\n")
 end
 

@@ -3,6 +3,7 @@
 local EXIT = require "veena.exit_codes"
 local api = require "veena.member.api"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local commands = require "veena.worker.commands"
 local descriptors = require "veena.member.descriptors"
 local directory = require "veena.worker.directory"
@@ -219,7 +220,8 @@ local function warn_of_missing(topics)
     local _, code = api.request("read " .. topic, "GET", client.topic_path(topic) .. "?consistency=strong",
       { expected = "topic_not_found" })
     if code == "topic_not_found" then
-      api.log("waiting for the topic %s; create it with `veena topics create %s --stateless`", topic, topic)
+      api.log("waiting for the topic %s; create it with %s", topic,
+        command_line.hint("topics", "create", topic, { "--stateless" }))
     end
   end
 end

@@ -4,45 +4,39 @@ local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local desired = require "veena.commands.desired_state"
+local files = require "veena.files"
 local http = require "veena.http"
 local json = require "veena.json"
+local json_errors = require "veena.json_errors"
 local output = require "veena.output"
 
 local fanout = {}
 
 local topic_path = client.topic_path
 
-local function describe_syntax_error(text)
-  local offset, problem = json.find_error(text)
-  if not offset then
-    return nil
-  end
-  local before = text:sub(1, offset)
-  local _, breaks = before:gsub("\n", "")
-  local column = #before - (before:match("^.*()\n") or 0) + 1
-  return ("not JSON at line %d, column %d: %s"):format(breaks + 1, column, problem)
-end
+-- A document is sent as it is written, apart from a byte order mark. White space around a schema does not count towards
+-- the schema's own limit, so only the server can apply that one.
+local DOCUMENT_BYTES_MAX = (1 << 20) + #"\u{FEFF}"
+local SIZE_RULES = {
+  schema = "a schema can have at most 256 KiB",
+  request = "a request can have at most 1 MiB",
+}
 
 -- Text of a document given as `@FILE`, `-` (standard input) or itself. Checked, and sent as it is written: numbers keep
 -- their spelling. `what` is what it is called in an error.
 function fanout.read_document(given, what)
   local text = given
+  local rule = SIZE_RULES[what] or SIZE_RULES.schema
   what = (what or "schema") .. ": "
-  if given == "-" or given == "@-" then
-    text = io.read("a")
-  elseif given:sub(1, 1) == "@" then
-    local file, why = io.open(given:sub(2), "rb")
-    if not file then
-      client.fail(EXIT.USAGE, what .. why)
-    end
-    text = file:read("a")
-    file:close()
+  if given == "-" or given:sub(1, 1) == "@" then
+    local content, why = files.read_limited(given:match("^@?(.*)"), DOCUMENT_BYTES_MAX, rule)
+    text = content or client.fail(EXIT.USAGE, what .. why)
   end
-  text = (text or ""):gsub("^\xef\xbb\xbf", "")
+  text = text:gsub("^\xef\xbb\xbf", "")
   local value, problem = json.decode(text)
   if value == nil then
     local hint = text == given and not given:find("^%s*[{[]") and "; to read a file, use @" .. given or ""
-    client.fail(EXIT.USAGE, what .. (describe_syntax_error(text) or problem or "the input is empty") .. hint)
+    client.fail(EXIT.USAGE, what .. (json_errors.describe(text) or problem or "the input is empty") .. hint)
   end
   return text
 end

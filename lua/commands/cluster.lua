@@ -2,6 +2,7 @@
 
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local desired = require "veena.commands.desired_state"
 local http = require "veena.http"
 local json = require "veena.json"
@@ -128,8 +129,8 @@ local function remove_member_record(c, id)
     if read_failure and read_failure.code == "member_not_found" then
       return nil
     elseif m and (m.replicas or m.owned_partitions) > 0 then
-      return ("it owns %d partitions: `veena decommission %s` moves them, `veena members lost %s` discards them")
-        :format(m.replicas or m.owned_partitions, id, id)
+      return ("it owns %d partitions: %s moves them, %s discards them"):format(m.replicas or m.owned_partitions,
+        command_line.hint("decommission", id), command_line.hint("members", "lost", id))
     elseif m and m.broker_status then
       break
     elseif m and not m.draining then
@@ -140,7 +141,7 @@ local function remove_member_record(c, id)
     end
     term.sleep(RECORD_POLL_S)
   end
-  return ("its member record remains; `veena decommission %s --wait` removes it"):format(id)
+  return ("its member record remains; %s removes it"):format(command_line.hint("decommission", id, { "--wait" }))
 end
 
 -- ---- the log ----

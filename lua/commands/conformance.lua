@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local files = require "veena.files"
 local json = require "veena.json"
 local output = require "veena.output"
@@ -27,7 +28,8 @@ local function add_scenarios(o, list, name)
     list[#list + 1] = (name == scenario.name or name == tostring(scenario.number)) and scenario or nil
   end
   if #list == before then
-    usage("unknown scenario %q; `veena conformance %s--list` shows them", name, o.worker and "--worker " or "")
+    local options = o.worker and { "--worker", "--list" } or { "--list" }
+    usage("unknown scenario %q; %s shows them", name, command_line.hint("conformance", options))
   end
 end
 
@@ -50,8 +52,20 @@ local function read_options(o)
     patience_s = (o.patience or 60000) / 1000 }
 end
 
-local function word(text)
-  return text:find("^[%w_./-]+$") and text or files.quoted(text)
+---@param selection string[] the options that select one scenario
+---@return string
+local function format_repetition(o, file, selection)
+  local words = { "veena", "conformance", o.worker and { "--worker" } or {}, command_line.path(file) }
+  for _, name in ipairs{ "veenad", "failover-s" } do
+    if o[name] then
+      table.insert(words, { "--" .. name, o[name] })
+    end
+  end
+  if o.patience then
+    table.insert(words, { "--patience", ("%gs"):format(o.patience / 1000) })
+  end
+  table.insert(words, selection)
+  return command_line.format(words)
 end
 
 -- Returns a function that gives the next scenario and the options that select it, or nothing at the end.
@@ -64,7 +78,7 @@ local function plan(o)
       at, left = at + 1, left - seconds
       if seconds > 0 then
         return suite_of(o).random_round(seed + at - 1, seconds),
-          ("--random %gs --seed %d"):format(seconds, seed + at - 1)
+          { "--random", ("%gs"):format(seconds), "--seed", seed + at - 1 }
       end
     end, math.ceil(left / ROUND_S)
   end
@@ -74,7 +88,7 @@ local function plan(o)
   end
   return function()
     at = at + 1
-    return list[at], list[at] and "--scenario " .. list[at].name
+    return list[at], list[at] and { "--scenario", list[at].name }
   end, #list
 end
 
@@ -175,15 +189,12 @@ local function run(_, call)
   if not adapter then
     return usage("%s", problem)
   end
-  local command = "veena conformance " .. (o.worker and "--worker " or "") .. word(file) ..
-    (o.veenad and " --veenad " .. word(o.veenad) or "") ..
-    (o["failover-s"] and " --failover-s " .. o["failover-s"] or "") ..
-    (o.patience and (" --patience %gs"):format(options.patience_s) or "")
   local results, started, next_scenario, total = {}, term.monotonic(), plan(o)
   runner.in_parallel(options, o.jobs or not o.random and adapter.parallel and PARALLEL_JOBS or 1, function()
     for scenario, selection in next_scenario do
       local result = runner.run(adapter, options, scenario)
-      result.repeat_with, results[#results + 1] = result.logs and command .. " " .. selection, result
+      result.repeat_with = result.logs and format_repetition(o, file, selection)
+      table.insert(results, result)
       show(result, #results, total)
       if options.interrupted then
         return

@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local contexts = require "veena.contexts"
 local json = require "veena.json"
 local output = require "veena.output"
@@ -81,7 +82,7 @@ local function set(_, call)
   end
   saved.contexts[name] = context
   save(call, saved, "saved context " .. name
-    .. (saved.current == name and "" or ("; select it with `veena contexts use %s`"):format(name)))
+    .. (saved.current == name and "" or "; select it with " .. command_line.hint("contexts", "use", name)))
 end
 
 local function use(_, call)

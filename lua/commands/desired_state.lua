@@ -5,6 +5,7 @@
 
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local conditions = require "veena.conditions"
 local http = require "veena.http"
 local json = require "veena.json"
@@ -169,7 +170,8 @@ function desired.server_removed(c, call)
   if desired.is_removed(c, id) then
     return { text = id .. " has already been removed" }
   elseif read(c, "/v1/cluster/members/" .. http.escape(id)).kind == "server" then
-    return { text = ("%s has already left Raft, and `veena decommission %s` removes its member"):format(id, id) }
+    local decommission = command_line.hint("decommission", id)
+    return { text = ("%s has already left Raft, and %s removes its member"):format(id, decommission) }
   end
 end
 

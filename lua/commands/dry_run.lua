@@ -6,6 +6,7 @@ local contexts = require "veena.contexts"
 local json = require "veena.json"
 local output = require "veena.output"
 local progress = require "veena.progress"
+local question = require "veena.question"
 local term = require "veena.term"
 
 local change = {}
@@ -35,8 +36,8 @@ end
 
 ---Asks at a terminal, and needs --yes elsewhere. A dry run needs neither.
 ---@param call table
----@param question string
-function change.confirm(call, question)
+---@param text string
+function change.confirm(call, text)
   if call.global.yes or call.options["dry-run"] then
     return
   end
@@ -44,12 +45,11 @@ function change.confirm(call, question)
     client.fail(EXIT.USAGE, "this command needs --yes when not run from a terminal")
   end
   local label = contexts.label(call.global)
-  io.stderr:write(label and ("[%s] "):format(label) or "", question, " [y/N] ")
-  local answer = io.read("l")
+  local consents = question.ask(label and ("[%s] %s"):format(label, text) or text)
   if call.global.clock then
     call.global.clock.deadline = nil -- The time spent at the prompt does not count towards --timeout.
   end
-  if not answer or not answer:lower():match("^y") then
+  if not consents then
     client.fail(EXIT.FAILED, "nothing was done")
   end
 end

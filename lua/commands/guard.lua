@@ -97,6 +97,7 @@ local function find(reviewer, c, call, request)
     end
     problem = problem.message
   end
+  problem = terminal.hide_positions(tostring(problem))
   return { { code = "not_reviewed", message = ("could not check %s: %s"):format(reviewer.subject, problem) } }
 end
 

@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local json = require "veena.json"
 local learning = require "veena.commands.learning"
 local legacy = require "veena.commands.health_legacy"
@@ -201,7 +202,7 @@ local function show(health, ignored)
     facts[#facts + 1] = { "next", ("%s: %s"):format(first.code, first.remedy) }
   end
   if first and output.is_for_terminal() then
-    facts[#facts + 1] = { "see", "veena help " .. first.code }
+    facts[#facts + 1] = { "see", command_line.format{ "veena", "help", first.code } }
   elseif first then
     facts[#facts + 1] = { "see", "docs/operations/troubleshooting.md#" .. first.code }
   end

@@ -4,8 +4,10 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local files = require "veena.files"
 local json = require "veena.json"
+local json_errors = require "veena.json_errors"
 local secrets = require "veena.secrets"
 
 local CA_DAYS, NODE_DAYS = 3650, 365
@@ -100,7 +102,13 @@ end
 ---@return init.Cluster, integer
 local function plan(call)
   local o, path = call.options, call.args[1] .. "/cluster.json"
-  local cluster = not files.exists(path) and { nodes = {}, sans = json.array{} } or json.decode(files.read(path))
+  local cluster = { nodes = {}, sans = json.array{} }
+  if files.exists(path) then
+    local text = files.read(path)
+    local problem = json_errors.describe(text)
+    check(not problem, ("%s is not a node list from veena init; %s"):format(path, problem))
+    cluster = json.decode(text)
+  end
   check(type(cluster) == "table" and cluster.nodes and cluster.sans, path .. " is not a node list from veena init")
   local known = #cluster.nodes
   usage(known > 0 or not o.renew, "--renew needs the directory of an earlier run, but %s does not exist", path)
@@ -214,7 +222,7 @@ local function write_certificate(cluster, node, folder, shared, days)
 end
 
 local function print_next_steps(cluster, dir, known, renew, had_ca)
-  local etc = quote(cluster.config_dir or "/etc/veena")
+  local etc = command_line.quote(cluster.config_dir or "/etc/veena")
   print(("wrote %s; keep it private, because it holds the CA key and the admin password"):format(dir))
   if renew and not had_ca then
     print("created a new CA; every node and client must trust ca.pem before you copy the certificates")
@@ -224,20 +232,20 @@ local function print_next_steps(cluster, dir, known, renew, had_ca)
   end
   for i = known + 1, #cluster.nodes do
     local node = cluster.nodes[i]
-    local folder = quote(dir .. "/" .. node.id)
+    local folder = command_line.quote(dir .. "/" .. node.id)
     print(("\nstart %s on %s:"):format(node.id, node.host))
     if not cluster.in_place then
       print(("  install -g veena -m 640 %s/* %s"):format(folder, etc))
     end
     print((cluster.in_place or cluster.config_dir)
       and ("  (set -a; . %s/%s.env; exec veenad) &"):format(cluster.in_place and folder or etc, node.id)
-      or "  systemctl enable --now veenad@" .. node.id)
+      or "  " .. command_line.format{ "systemctl", "enable", { "--now" }, "veenad@" .. node.id })
   end
   if known > 0 and #cluster.nodes > known then
     print("\ngive brokers and workers the new VEENA_URL of client.env, which they need when they restart")
     print("`veena health --without ID` names those that do not learn the new servers while they run")
   end
-  print(("\nconnect:\n  . %s && veena health --wait"):format(quote(dir .. "/client.env")))
+  print(("\nconnect:\n  . %s && veena health --wait"):format(command_line.quote(dir .. "/client.env")))
 end
 
 ---@param call table

@@ -2,6 +2,7 @@
 
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local conditions = require "veena.conditions"
 local desired = require "veena.commands.desired_state"
 local fanout = require "veena.commands.children_and_schemas"
@@ -211,10 +212,9 @@ end
 
 return function(verb, kit)
   local function patch(c, call, request, done)
-    local id = call.args[1]
     local body, answer = guard.send(c, request)
     output.answer(call, body, answer, function()
-      print(done:format(id, id))
+      print(done)
     end)
   end
 
@@ -274,7 +274,7 @@ return function(verb, kit)
     end,
     effects = { "moves" },
     run = function(c, call, request)
-      patch(c, call, request, "labelled %s")
+      patch(c, call, request, "labelled " .. call.args[1])
     end,
   }
 
@@ -287,11 +287,11 @@ return function(verb, kit)
     request = function(_, call) return request_cordon(call.args[1], true, "cordoning") end,
     effects = { "moves" },
     run = function(c, call, request)
-      local done = "cordoned %s; undo with `veena members uncordon`" -- Scripts may compare this line.
+      local undo = "`veena members uncordon`" -- Scripts may compare this line.
       if output.is_for_terminal() then
-        done = "cordoned %s; undo with `veena members uncordon %s`"
+        undo = command_line.hint("members", "uncordon", call.args[1])
       end
-      patch(c, call, request, done)
+      patch(c, call, request, ("cordoned %s; undo with %s"):format(call.args[1], undo))
     end,
   }
 
@@ -304,7 +304,7 @@ return function(verb, kit)
     request = function(_, call) return request_cordon(call.args[1], false, "uncordoning") end,
     effects = { "moves" },
     run = function(c, call, request)
-      patch(c, call, request, "uncordoned %s")
+      patch(c, call, request, "uncordoned " .. call.args[1])
     end,
   }
 
@@ -328,7 +328,7 @@ return function(verb, kit)
         if call.options.cancel then
           local request = { method = "DELETE", path = path, what = "cancelling the decommission of " .. id }
           if guard.admit(c, call, {}, request) then
-            patch(c, call, request, "%s is no longer draining")
+            patch(c, call, request, call.args[1] .. " is no longer draining")
           end
           return
         elseif not call.options["dry-run"] then

@@ -3,6 +3,7 @@
 
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local guard = require "veena.commands.guard"
 local http = require "veena.http"
 local json = require "veena.json"
@@ -313,7 +314,7 @@ return function(verb)
       local kind = call.args[1]
       local body, response = guard.send(c, request)
       output.answer(call, body, response, function(answer)
-        print(("%s is paused; undo with `veena control resume %s`"):format(kind, kind))
+        print(("%s is paused; undo with %s"):format(kind, command_line.hint("control", "resume", kind)))
         if answer.aborted then
           print(("aborted %d moves%s"):format(answer.aborted,
             answer.more and "; more remain, so run the command again" or ""))

@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local files = require "veena.files"
 local folder = require "veena.policy.folder"
 local http = require "veena.http"
@@ -47,12 +48,19 @@ local function read_policies(words)
   return policies
 end
 
+local function format_reproduction(call, failure)
+  local words = { "veena", "policy", "check", table.unpack(call.args) }
+  table.insert(words, { "--seed", failure.seed, "--clusters", 1 })
+  if call.options.all or call.options.property or call.options.strict then
+    table.insert(words, { "--property", failure.property })
+  end
+  return command_line.format(words)
+end
+
 local function show_check(r, call)
   for _, f in ipairs(r.failures) do
-    print(("%s%s\nreproduce: veena policy check %s --seed %d --clusters 1%s\n"):format(
-      call.options.all and f.property .. ": " or "",
-      f.message:gsub("[^\n]+", output.clean), table.concat(call.args, " "), f.seed,
-      (call.options.all or call.options.property or call.options.strict) and " --property " .. f.property or ""))
+    print(("%s%s\nreproduce: %s\n"):format(call.options.all and f.property .. ": " or "",
+      f.message:gsub("[^\n]+", output.clean), format_reproduction(call, f)))
   end
   results.show_warnings(warnings.read(r))
   print(("%d random clusters: %s"):format(r.ran, r.ok and "all properties hold"

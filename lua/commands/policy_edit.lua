@@ -5,11 +5,13 @@
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local directory = require "veena.directory"
 local files = require "veena.files"
 local folder = require "veena.policy.folder"
 local json = require "veena.json"
 local measures = require "veena.policy.measures"
+local question = require "veena.question"
 local results = require "veena.commands.policy_results"
 local review = require "veena.commands.policy_review"
 local stored = require "veena.policy.stored"
@@ -68,9 +70,7 @@ local function asks_to_edit_again(call, problem)
   if not changes.is_interactive(call) or type(problem) ~= "table" or problem.interrupted then
     return false
   end
-  io.stderr:write(problem.message, "\nedit it again? [Y/n] ")
-  local answer = io.read("l")
-  return answer and not answer:lower():find("^n")
+  return question.ask(problem.message .. "\nedit it again?", true)
 end
 
 -- Only a file that the user has named has modules beside it. A temporary one lies among other people's files.
@@ -144,12 +144,13 @@ local function run(c, call)
     os.remove(draft.path)
   elseif not draft.is_done then
     local has_newest, _, newest = pcall(read_active, c, kind)
+    local path = command_line.path(draft.path)
     if has_newest and newest ~= draft.version then
-      io.stderr:write(("someone else has pushed version %d meanwhile; compare with `veena policy diff %s %s`\n")
-        :format(newest, kind, files.quoted(draft.path)))
+      io.stderr:write(("someone else has pushed version %d meanwhile; compare with %s\n")
+        :format(newest, command_line.hint("policy", "diff", kind, path)))
     end
-    io.stderr:write(("your edit is kept; continue with `veena policy edit %s %s --over %d`\n"):format(kind,
-      files.quoted(draft.path), has_newest and newest or draft.version))
+    io.stderr:write(("your edit is kept; continue with %s\n"):format(
+      command_line.hint("policy", "edit", kind, path, { "--over", has_newest and newest or draft.version })))
   end
   if not ok then
     error(problem, 0)

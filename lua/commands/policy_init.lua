@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local files = require "veena.files"
 local json = require "veena.json"
 local texts = require "veena.policy.texts"
@@ -261,7 +262,7 @@ local function init(_, call)
   end
   print(table.concat(paths, "\n"))
   if with_examples then
-    print(("run the specs with `veena policy test %s`"):format(files.shell_word(dir)))
+    print("run the specs with " .. command_line.hint("policy", "test", command_line.path(dir)))
   end
 end
 

@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
+local command_line = require "veena.command_line"
 local json = require "veena.json"
 local output = require "veena.output"
 
@@ -21,8 +22,8 @@ function results.show_versions(result)
     end
   end
   if pushed[1] then
-    print(("%s; undo %swith `veena policy undo %d`"):format(table.concat(pushed, "\n"), pushed[2] and "the push " or "",
-      result.version))
+    print(("%s; undo %swith %s"):format(table.concat(pushed, "\n"), pushed[2] and "the push " or "",
+      command_line.hint("policy", "undo", result.version)))
   elseif result.unchanged then
     print("nothing was changed")
   end

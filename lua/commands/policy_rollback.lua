@@ -3,6 +3,7 @@
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local deploys = require "veena.policy.deploys"
 local json = require "veena.json"
 local measures = require "veena.policy.measures"
@@ -96,16 +97,16 @@ local function choose_version(c, kind, versions, active)
   if not versions[1] then
     fail("rollback: no %s policy was pushed, so there is nothing to roll back", kind)
   elseif not active then
-    fail("rollback: %s already uses the file or built-in policy; specify a version from `veena policy history %s`",
-      kind, kind)
+    fail("rollback: %s already uses the file or built-in policy; specify a version from %s",
+      kind, command_line.hint("policy", "history", kind))
   end
   local at = 1
   while true do
     local pushed = find_push(versions, at)
     local number = pushed and find_predecessor(versions, pushed)
     if not number then
-      fail("rollback: the previous version is no longer kept; specify one from `veena policy history %s`, or use " ..
-        "--file", kind)
+      fail("rollback: the previous version is no longer kept; specify one from %s, or use --file",
+        command_line.hint("policy", "history", kind))
     elseif number == 0 then
       return 0
     end
@@ -124,11 +125,11 @@ local function keep_policy(c, call, versions, active, deploy)
   local kind = call.args[1]
   local newest = versions[1].version
   local earlier = client.try(choose_version, c, kind, versions, active)
-  local advice = ("choose a version from `veena policy history %s`"):format(kind)
+  local advice = "choose a version from " .. command_line.hint("policy", "history", kind)
   if earlier == 0 then
-    advice = ("run `veena policy rollback %s --file`"):format(kind)
+    advice = "run " .. command_line.hint("policy", "rollback", kind, { "--file" })
   elseif earlier then
-    advice = ("run `veena policy rollback %s %d`"):format(kind, earlier)
+    advice = "run " .. command_line.hint("policy", "rollback", kind, earlier)
   end
   local method, path, body = build_request(kind, newest, call.options.note)
   local conditional = c:if_match(('"%016x"'):format(newest))
@@ -215,8 +216,8 @@ local function plan_step(c, kind, number)
     step.is_undone = true
     return step
   end
-  fail("undo: %s has been changed since version %d, and is at version %d; nothing was changed, see " ..
-    "`veena policy history %s`", kind, number, newest.version, kind)
+  fail("undo: %s has been changed since version %d, and is at version %d; nothing was changed, see %s",
+    kind, number, newest.version, command_line.hint("policy", "history", kind))
 end
 
 ---@return veena.UndoStep[]
@@ -278,7 +279,7 @@ local function refuse_repeat(steps, number)
     end
   end
   fail("undo: version %d equals the one before it, so an undo would change nothing; undo the version that made the " ..
-    "change, from `veena policy history %s`", number, steps[1].kind)
+    "change, from %s", number, command_line.hint("policy", "history", steps[1].kind))
 end
 
 local function run_undo(c, call)

@@ -3,6 +3,7 @@
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local directory = require "veena.directory"
 local files = require "veena.files"
 local folder = require "veena.policy.folder"
@@ -143,7 +144,7 @@ local function run_diff(c, call)
     local engine = new and (new.engine or texts.choose_engine(new))
     if not new and not call.options.against then
       warn("the folder lacks the active %s policy, which only a push with --commit withdraws; " ..
-        "`veena policy pull %s %s` adds it", kind, files.shell_word(call.args[1]), kind)
+        "%s adds it", kind, command_line.hint("policy", "pull", command_line.path(call.args[1]), kind))
     elseif engine and old.engine and engine ~= old.engine then
       warn("the %s policy would move from the engine '%s' to '%s'", kind, old.engine, engine)
     end
@@ -182,8 +183,8 @@ local function merge_modules(active, dir)
       local is_used = texts.uses_module(text, name)
       if is_used and users[name] and not texts.is_same_source(lib[name], source) then
         client.fail(EXIT.FAILED, ("pull: %s and %s use different versions of lib.%s, and a folder has only one; " ..
-          "nothing was written. To give both the module of %s, run `veena policy pull %s %s` and push that folder")
-          :format(users[name], kind, name, users[name], files.shell_word(dir), users[name]))
+          "nothing was written. To give both the module of %s, run %s and push that folder"):format(users[name],
+          kind, name, users[name], command_line.hint("policy", "pull", command_line.path(dir), users[name])))
       elseif not lib[name] or is_used and not users[name] then
         lib[name], users[name] = source, is_used and kind or nil
       end

@@ -11,6 +11,7 @@ local json = require "veena.json"
 local simulate = require "veena.commands.simulate"
 local spec = require "veena.spec"
 local stored = require "veena.policy.stored"
+local terminal = require "veena.terminal"
 local texts = require "veena.policy.texts"
 
 local trials = {}
@@ -121,7 +122,7 @@ local function run(c, trial, ...)
   if is_done then
     return result
   elseif type(result) ~= "table" then
-    refuse(c, 400, { code = "bad_field", error = tostring(result) })
+    refuse(c, 400, { code = "bad_field", error = terminal.hide_positions(tostring(result)) })
   elseif not result.interrupted then
     local kind = result.policy or "placement"
     refuse(c, 422, { code = "bad_policy", error = ("the %s policy failed: %s"):format(kind, result.message:sub(1, 400)),

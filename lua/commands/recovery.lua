@@ -1,5 +1,6 @@
 -- `veena recovery`: reconcile a restored cluster with its brokers, and lift the recovery hold.
 
+local command_line = require "veena.command_line"
 local dry_run = require "veena.commands.dry_run"
 local client = require "veena.client"
 local EXIT = require "veena.exit_codes"
@@ -54,8 +55,8 @@ local function describe_choice(report)
   for _, d in ipairs(report.differences) do
     for _, log in ipairs(d.logs) do
       if d.can_choose and log.at_risk then
-        return ("`veena recovery adopt %s/%d --leader %s`, which stops serving the current records from offset %d on")
-          :format(d.topic, d.partition, log.member, log.at_risk_from)
+        local adopt = command_line.hint("recovery", "adopt", d.topic .. "/" .. d.partition, { "--leader", log.member })
+        return ("%s, which stops serving the current records from offset %d on"):format(adopt, log.at_risk_from)
       end
     end
   end
@@ -93,8 +94,8 @@ local function absent_member_step(report)
   for _, d in ipairs(report.differences) do
     if d.absent_member then
       return ("start %s, so that `veena recovery adopt` can serve the diverged log of %s/%d; if it is gone for good, "
-        .. "run `veena members lost %s --accept-data-loss`. %s")
-        :format(d.absent_member, d.topic, d.partition, d.absent_member, FORMER_LEADER_WARNING)
+        .. "run %s. %s"):format(d.absent_member, d.topic, d.partition,
+        command_line.hint("members", "lost", d.absent_member, { "--accept-data-loss" }), FORMER_LEADER_WARNING)
     end
   end
 end
@@ -132,8 +133,8 @@ local function refusal_step(report)
   end
   for _, refusal in ipairs(report.refused or {}) do
     if refusal.cluster_id and (is_awaited[refusal.member] or report.reason ~= "restore") then
-      return ("if this cluster replaces that of %s, run `veena recovery hold --predecessor %s`")
-        :format(refusal.member, refusal.cluster_id)
+      return ("if this cluster replaces that of %s, run %s")
+        :format(refusal.member, command_line.hint("recovery", "hold", { "--predecessor", refusal.cluster_id }))
     elseif is_awaited[refusal.member] and refusal.kind == "broker" then
       step = step or ("resolve the refusal of %s, which cannot report until it has registered"):format(refusal.member)
     end
@@ -147,9 +148,10 @@ end
 local function outdated_step(report)
   for _, d in ipairs(report.differences) do
     if d.outdated then
-      return ("%s/%d has only logs that were out of sync; start a broker that was in sync and run `veena topics "
-        .. "undelete %s`, or serve them with `veena recovery release %s/%d --accept-data-loss`")
-        :format(d.topic, d.partition, d.topic, d.topic, d.partition)
+      local partition = ("%s/%d"):format(d.topic, d.partition)
+      return ("%s has only logs that were out of sync; start a broker that was in sync and run %s, or serve them "
+        .. "with %s"):format(partition, command_line.hint("topics", "undelete", d.topic),
+        command_line.hint("recovery", "release", partition, { "--accept-data-loss" }))
     end
   end
 end

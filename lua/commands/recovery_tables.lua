@@ -1,5 +1,6 @@
 -- The tables of a recovery report: the differences, the logs that become deletable, and the guessed settings.
 
+local command_line = require "veena.command_line"
 local output = require "veena.output"
 
 local tables = {}
@@ -81,7 +82,10 @@ function tables.show_settings(report)
   for _, item in ipairs(report.settings or {}) do
     if DESCRIBE[item.setting] then
       local value, why, remedy = DESCRIBE[item.setting](item)
-      local command = remedy:find("^%-%-") and ("veena topics alter %s %s"):format(item.topic, remedy) or remedy
+      local command = remedy
+      if remedy:find("^%-%-") then
+        command = command_line.format{ "veena", "topics", "alter", item.topic, { remedy:match("(%S+) (%S+)") } }
+      end
       table.insert(rows, { item.topic, item.setting, value, why, command })
       if item.from_record then
         has_recorded_topic = true

@@ -6,6 +6,7 @@ local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local credentials = require "veena.credentials"
+local files = require "veena.files"
 local http = require "veena.http"
 local output = require "veena.output"
 
@@ -41,17 +42,9 @@ local function child_path(call, what)
   return client.topic_path(call.args[1], "children", http.escape(call.args[2]), what)
 end
 
-local function read_file(option, path)
-  if path == "-" then
-    return io.read("a")
-  end
-  local file, why = io.open(path, "rb")
-  if not file then
-    client.fail(EXIT.USAGE, ("--%s: %s"):format(option, why))
-  end
-  local text = file:read("a") or ""
-  file:close()
-  return text
+local function read_ca(path)
+  local text, problem = files.read_limited(path, 64 * 1024, "a remote's CA file can have at most 64 KiB")
+  return text or client.fail(EXIT.USAGE, "--ca-file: " .. problem)
 end
 
 local function read_password(call)
@@ -74,7 +67,7 @@ local function read_fields(c, call)
   local o = call.options
   local body = { url = o.url, username = o.username, password = read_password(call) }
   if o["ca-file"] then
-    body.ca_pem = read_file("ca-file", o["ca-file"])
+    body.ca_pem = read_ca(o["ca-file"])
   elseif o["no-ca"] then
     body.ca_pem = ""
   end

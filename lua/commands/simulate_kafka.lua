@@ -3,6 +3,7 @@
 local EXIT = require "veena.exit_codes"
 local batches = require "veena.kafka.batches"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local disk_levels = require "veena.kafka.disk_levels"
 local doubts = require "veena.kafka.doubts"
 local file_exists = require("veena.files").exists
@@ -289,7 +290,8 @@ function kafka.show_commands(plan, o, report)
   print("# first and the last command of a batch save and restore the standing ones.")
   io.write(script.format(plan, report.batches))
   if o.batches then
-    print("\n# To run all of this: sh " .. output.clean(report.batches[1].file:match("^(.*)/")) .. "/run.sh")
+    local path = command_line.path(report.batches[1].file:match("^(.*)/") .. "/run.sh")
+    print("\n# To run all of this: " .. command_line.format{ "sh", path })
   end
 end
 

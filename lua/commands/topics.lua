@@ -3,6 +3,7 @@
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local desired = require "veena.commands.desired_state"
 local fanout = require "veena.commands.children_and_schemas"
 local guard = require "veena.commands.guard"
@@ -233,7 +234,7 @@ end
 local function describe_replicas(t, waiting, fewest)
   local wanted, has = t.replicas or 1, waiting > 0 and "will have" or "has"
   if fewest < wanted then
-    return ("only %d of %d replicas could be placed; run `veena why %s`"):format(fewest, wanted, t.name)
+    return ("only %d of %d replicas could be placed; run %s"):format(fewest, wanted, command_line.hint("why", t.name))
   elseif wanted > 1 then
     return ("each partition %s %d replicas"):format(has, wanted)
   end
@@ -268,8 +269,8 @@ local create = {
       end
       if waiting > 0 then
         local lack = t.stateless and "shards have no worker" or "partitions have no leader"
-        print(("%d %s yet; run `veena why %s`")
-          :format(waiting, output.is_for_terminal() and lack or "partitions have no owner", t.name))
+        print(("%d %s yet; run %s"):format(waiting, output.is_for_terminal() and lack or "partitions have no owner",
+          command_line.hint("why", t.name)))
       end
     end)
   end,

@@ -4,9 +4,9 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local dry_run = require "veena.commands.dry_run"
 local dump = require "veena.commands.dump"
-local files = require "veena.files"
 local json = require "veena.json"
 local output = require "veena.output"
 local reports = require "veena.commands.undelete_reports"
@@ -87,8 +87,8 @@ end
 local function choose_id(report, name, current)
   local ids = list_deleted_ids(report, current)
   if #ids > 1 then
-    fail("brokers store %s under the ids %s; choose one with --id, after `veena recovery status %s`", name,
-      table.concat(ids, ", "), name)
+    fail("brokers store %s under the ids %s; choose one with --id, after %s", name,
+      table.concat(ids, ", "), command_line.hint("recovery", "status", name))
   end
   return ids[1] or current or fail("no broker stores a deleted topic %s; %s", name, HOLD_STAYS)
 end
@@ -116,16 +116,16 @@ local function warn_of_outdated_logs(report, name)
   local shown = 0
   for _, difference in ipairs(report.differences) do
     local partition = ("%s/%d"):format(name, difference.partition)
+    local release = command_line.hint("recovery", "release", partition, { "--accept-data-loss" })
     if difference.awaited_replica then
       warn("%s stays held: only %s, which was not in sync and has not reported, may still have a log of it; start "
-        .. "that broker and run this command again, or start the partition empty with `veena recovery release %s "
-        .. "--accept-data-loss`", partition, difference.awaited_replica, files.shell_word(partition))
+        .. "that broker and run this command again, or start the partition empty with %s",
+        partition, difference.awaited_replica, release)
     elseif difference.outdated then
       local log = difference.logs[1]
       shown = shown + 1
       warn("%s stays held: its best log, on %s up to offset %d, was not in sync and may lack acknowledged records; "
-        .. "to serve it anyway, run `veena recovery release %s --accept-data-loss`", partition, log.member, log.leo,
-        files.shell_word(partition))
+        .. "to serve it anyway, run %s", partition, log.member, log.leo, release)
     end
   end
   if (report.outdated or 0) > shown then
@@ -245,8 +245,8 @@ local function warn_of_lowered_settings(c, name, recorded)
   local topic = c:call("GET", client.topic_path(name) .. "?consistency=strong")
   local shortfalls = settings.list_shortfalls(topic, recorded)
   if shortfalls[1] then
-    warn("%s has lower settings than when it was deleted; to get those back, run `veena topics alter %s %s` before "
-      .. "you lift the hold", name, files.shell_word(name), settings.format_options(shortfalls))
+    warn("%s has lower settings than when it was deleted; to get those back, run %s before you lift the hold",
+      name, command_line.hint("topics", "alter", name, settings.list_options(shortfalls)))
   end
 end
 
@@ -288,8 +288,9 @@ local function plan_undelete(c, call, report, entries)
     end
     warn_of_missing_logs(adoption, body, entries, former_count)
   elseif plan.steps and plan.steps[1] and not has_guesses(report) then
-    warn("%s keeps its settings, which differ from those in %s; `veena load DUMP --topic %s` applies a dump, and "
-      .. "`veena dump --backup` makes one from a backup", name, file, name)
+    warn("%s keeps its settings, which differ from those in %s; %s applies a dump, and "
+      .. "`veena dump --backup` makes one from a backup", name, file,
+      command_line.hint("load", "DUMP", { "--topic", name }))
     plan.steps = nil
   end
   return plan

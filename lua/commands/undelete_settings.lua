@@ -74,13 +74,14 @@ end
 
 -- Returns the record's values as options of `veena topics alter`.
 ---@param shortfalls undelete.Shortfall[]
----@return string
-function settings.format_options(shortfalls)
+---@return string[] words
+function settings.list_options(shortfalls)
   local options = {}
   for _, shortfall in ipairs(shortfalls) do
-    table.insert(options, ("--%s %d"):format((shortfall.name:gsub("_", "-")), shortfall.recorded))
+    table.insert(options, "--" .. shortfall.name:gsub("_", "-"))
+    table.insert(options, ("%d"):format(shortfall.recorded))
   end
-  return table.concat(options, " ")
+  return options
 end
 
 ---@param shortfalls undelete.Shortfall[]

@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 
 local GRACE_MS = 10000
 local READY_AFTER_MS, READY_TIMEOUT_MS = 2000, 60000
@@ -110,7 +111,7 @@ local function require_shell(name)
   if not has_luv then
     client.fail(EXIT.FAILED, name .. " needs the Lua module luv; install the package lua-luv")
   elseif package.loaded["veena.repl"] then
-    client.fail(EXIT.USAGE, ("%s: run `veena %s` from a shell"):format(name, name))
+    client.fail(EXIT.USAGE, ("%s: run %s from a shell"):format(name, command_line.hint(name)))
   end
   return uv
 end

@@ -1,5 +1,6 @@
 -- Three veena servers with authentication, and an admin's requests to them.
 
+local command_line = require "veena.command_line"
 local http = require "veena.http"
 local json = require "veena.json"
 local kit = require "veena.conformance.kit"
@@ -162,10 +163,10 @@ end
 local function veena(self, ...)
   local log = self.world.dir .. "/veena.log"
   local command = process.start(self.world, { uv.exepath(), "--yes", env = { VEENA_TOKEN = self.token }, ... }, log)
-  self.world:wait("`veena " .. ... .. "` did not end", function() return command.status end)
+  self.world:wait(command_line.hint((...)) .. " did not end", function() return command.status end)
   command:kill()
   if command.status ~= 0 then
-    error(("`veena %s` failed; see %s"):format(..., log), 0)
+    error(("%s failed; see %s"):format(command_line.hint((...)), log), 0)
   end
 end
 

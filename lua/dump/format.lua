@@ -2,6 +2,7 @@
 
 local files = require "veena.files"
 local json = require "veena.json"
+local json_errors = require "veena.json_errors"
 
 ---@alias veena.DumpEntry table<string, any> The fields of a line. An entry from a file also has its `line` number.
 ---@alias veena.DumpProblem { line: integer, message: string }
@@ -245,6 +246,10 @@ function format.parse(text, path, all)
   local function add(line)
     local entry, problem = json.decode(line)
     if problem then
+      local found = json_errors.locate(line)
+      if found then
+        problem = ("not JSON at column %d: %s"):format(found.column, found.problem)
+      end
       return problem .. "; expected one JSON object per line"
     end
     problem = check_fields(entry, all) or entry.file and read_source(entry, path)

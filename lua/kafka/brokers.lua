@@ -1,6 +1,7 @@
 -- Read Kafka's brokers from a table, from JSON, or from the output of kafka-broker-api-versions.
 
 local json = require "veena.json"
+local json_errors = require "veena.json_errors"
 local read_table = require "veena.kafka.broker_table"
 local text = require "veena.kafka.text"
 
@@ -24,7 +25,7 @@ end
 local function read_json(content)
   local document = json.decode(content) --[[@as table]]
   if not document then
-    text.fail(nil, "invalid JSON")
+    text.fail(nil, "%s", json_errors.describe(content) or "invalid JSON")
   end
   local items, brokers = document.brokers or document, {}
   for key, value in pairs(type(items) == "table" and items or {}) do

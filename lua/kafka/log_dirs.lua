@@ -1,6 +1,7 @@
 -- Read the sizes of partitions and brokers from the output of `kafka-log-dirs --describe`.
 
 local json = require "veena.json"
+local json_errors = require "veena.json_errors"
 local text = require "veena.kafka.text"
 
 ---What the log directories of one broker hold.
@@ -13,8 +14,10 @@ local text = require "veena.kafka.text"
 ---@field partitions table<string, number> bytes of the largest replica, by Kafka's name, such as "orders-0"
 ---@field brokers table<string, veena.KafkaDisks> by id
 
-local function fail()
-  text.fail(nil, "expected the whole output of `kafka-log-dirs --describe`")
+---@param syntax_error string?
+local function fail(syntax_error)
+  local detail = syntax_error and "; " .. syntax_error or ""
+  text.fail(nil, "expected the whole output of `kafka-log-dirs --describe`%s", detail)
 end
 
 local function items_of(parent, name)
@@ -56,11 +59,11 @@ end
 ---@return veena.KafkaSizes
 return function(content, warn)
   local sizes = { partitions = {}, brokers = {} }
-  content = "\n" .. content
-  local at = content:match("[\r\n][ \t]*(){") or fail()
+  local at = content:match("^[ \t]*(){") or content:match("[\r\n][ \t]*(){") or fail()
   while at do
-    local document = content:match("^%b{}", at) or fail()
-    for _, broker in ipairs(items_of(json.decode(document), "brokers")) do
+    local document = content:match("^%b{}", at) or content:sub(at)
+    local decoded = json.decode(document) or fail(json_errors.describe(content, at, at + #document - 1))
+    for _, broker in ipairs(items_of(decoded, "brokers")) do
       add_broker(sizes, broker, warn)
     end
     at = content:match("[\r\n][ \t]*(){", at + #document)

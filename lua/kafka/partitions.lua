@@ -1,6 +1,7 @@
 -- Read Kafka's partitions from reassignment JSON, or from the output of `kafka-topics --describe`.
 
 local json = require "veena.json"
+local json_errors = require "veena.json_errors"
 local read_settings = require "veena.kafka.topic_settings"
 local text = require "veena.kafka.text"
 
@@ -260,6 +261,10 @@ return function(content, warn)
     return read_json(document)
   elseif content:find("Topic:", 1, true) and ("\n" .. content):find("[\r\n][ \t]*Topic:") then
     return read_description(content, warn)
+  elseif document == nil and current then
+    text.fail(nil, "%s", json_errors.describe(content, content:find(current, 1, true)))
+  elseif document == nil and content:find("^%s*[%[{]") and not content:find('"kind"%s*:') then -- It is not a dump.
+    text.fail(nil, "%s", json_errors.describe(content))
   end
   return nil
 end

@@ -3,7 +3,7 @@
 local FRAME = require "veena.kafka.script_frame"
 local FUNCTIONS = require "veena.kafka.script_functions"
 local THROTTLES = require "veena.kafka.script_throttles"
-local files = require "veena.files"
+local command_line = require "veena.command_line"
 local format_bytes = require "veena.format_bytes"
 local reassignment = require "veena.kafka.reassignment"
 local text = require "veena.kafka.text"
@@ -75,7 +75,7 @@ local function throttle_by_hand(entity_type, names, setting)
 end
 
 local function quote_path(path)
-  return path:find("^[%w_./-]+$") and path or files.quoted(path)
+  return command_line.quote(command_line.path(path))
 end
 
 ---@param throttled? veena.KafkaThrottled

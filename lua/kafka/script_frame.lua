@@ -9,7 +9,13 @@ return [=[
 # The folder undo has each batch's former replicas, as a file for the same tool.
 # shellcheck disable=SC2043 # A loop over the topics or brokers of a batch may have only one.
 set -ef
-case $0 in *[!A-Za-z0-9_./-]*) script="'$0'" ;; *) script=$0 ;; esac
+script=    # the path of this script, as a word of a printed command
+unquoted=$0 mark="'"
+while [ "${unquoted#*"$mark"}" != "$unquoted" ]; do
+	script="$script${unquoted%%"$mark"*}'\\''"
+	unquoted=${unquoted#*"$mark"}
+done
+case $0 in *[!A-Za-z0-9_./-]*) script="'$script$unquoted'" ;; *) script=$0 ;; esac
 batch=     # the current batch
 file=      # that batch without the skipped topics
 in_flight= # the batch that Kafka may be working on

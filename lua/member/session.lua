@@ -5,6 +5,7 @@
 
 local api = require "veena.member.api"
 local clean_stop = require "veena.member.clean_stop"
+local command_line = require "veena.command_line"
 local json = require "veena.json"
 local loop = require "veena.member.loop"
 local registration = require "veena.member.registration"
@@ -115,8 +116,8 @@ local function register(node)
   local sent, o = loop.now(), node.options
   local response, code, message = registration.send(node, session.path(node, "/v1/cluster/members"))
   if code == "store_changed" then
-    error(("this is not the disk that %s had; mount that disk, admit an empty one with `veena members admit %s`, "
-      .. "or start with --accept-data-loss"):format(node.id, node.id), 0)
+    error(("this is not the disk that %s had; mount that disk, admit an empty one with %s, "
+      .. "or start with --accept-data-loss"):format(node.id, command_line.hint("members", "admit", node.id)), 0)
   elseif code == "member_is_server" or code == "store_in_use" or code == "bad_field" then
     error(message, 0)
   elseif not response then

@@ -3,7 +3,7 @@
 -- The note of each such push names the commit. So the history shows what the repository last gave each policy, and
 -- whatever differs from that was changed in another way: by an edit, a push by hand, a rollback or an undo.
 
-local files = require "veena.files"
+local command_line = require "veena.command_line"
 local folder = require "veena.policy.folder"
 local stored = require "veena.policy.stored"
 local texts = require "veena.policy.texts"
@@ -73,20 +73,20 @@ end
 ---@param committed veena.PolicyText?
 ---@param active veena.PolicyText
 local function describe_overwrite(c, kind, versions, committed, active, dir)
-  local word = files.shell_word(dir)
+  local pull = command_line.hint("policy", "pull", command_line.path(dir), kind)
   local reason = "which differs from what the repository last pushed"
-  local advice = ("to keep the change, run `veena policy pull %s %s` and commit the result, or, if the folder has " ..
-    "changes of its own, combine both and accept this warning"):format(word, kind)
+  local advice = ("to keep the change, run %s and commit the result, or, if the folder has " ..
+    "changes of its own, combine both and accept this warning"):format(pull)
   if not committed then
     reason = #versions < stored.VERSIONS_KEPT and "which was not pushed from a commit"
       or "whose history no longer reaches back to a commit"
-    advice = ("if `veena policy diff %s` shows only changes that you intend, accept this warning, and " ..
-      "otherwise run `veena policy pull %s %s`"):format(word, word, kind)
+    advice = ("if %s shows only changes that you intend, accept this warning, and otherwise run %s")
+      :format(command_line.hint("policy", "diff", command_line.path(dir)), pull)
   elseif not active.source then
     advice = ("that version withdrew the policy, and to keep it so, delete %s"):format(folder.join(dir, kind .. ".lua"))
   end
-  return ("the push overwrites version %d of the %s policy, %s; see `veena policy history %s`; %s")
-    :format(find_origin(c, kind, versions), kind, reason, kind, advice)
+  return ("the push overwrites version %d of the %s policy, %s; see %s; %s")
+    :format(find_origin(c, kind, versions), kind, reason, command_line.hint("policy", "history", kind), advice)
 end
 
 ---Adds a reference to the built-in policy for each pushed one that the folder lacks, which withdraws it.
@@ -99,8 +99,8 @@ function commits.add_withdrawals(c, read)
     read.texts[p.kind] = { source = texts.reference(p.kind), name = p.kind .. ".lua", lib = read.lib }
     local version = find_origin(c, p.kind, stored.history(c, p.kind))
     table.insert(warnings, ("the push withdraws version %d of the %s policy, because the folder lacks it; " ..
-      "to keep it, run `veena policy pull %s %s` and commit the result")
-      :format(version, p.kind, files.shell_word(read.dir), p.kind))
+      "to keep it, run %s and commit the result")
+      :format(version, p.kind, command_line.hint("policy", "pull", command_line.path(read.dir), p.kind)))
   end
   return warnings
 end

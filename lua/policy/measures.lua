@@ -2,7 +2,7 @@
 --
 -- A measure runs until its end, whatever happens to its rule, and that can take a week.
 
-local files = require "veena.files"
+local command_line = require "veena.command_line"
 local output = require "veena.output"
 local rules = require "veena.spec.rules"
 local spec = require "veena.spec"
@@ -93,11 +93,10 @@ end
 
 -- An uncordon also lifts an operator's cordon, which must then be set again.
 local function describe_remedy(c, member)
-  local program = table.concat({ "veena", table.unpack(c.global.typed_connection or {}) }, " ")
-  local word = files.shell_word(member.id)
-  local command = ("%s members uncordon %s"):format(program, word)
+  local connection = c.global.typed_connection or {}
+  local command = command_line.format{ "veena", connection, "members", "uncordon", member.id }
   if member.cordoned then
-    command = ("%s && %s members cordon %s"):format(command, program, word)
+    command = command .. " && " .. command_line.format{ "veena", connection, "members", "cordon", member.id }
   end
   return ("free it with `%s`"):format(command)
 end

@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.command_line"
 local directory = require "veena.directory"
 local http = require "veena.http"
 local output = require "veena.output"
@@ -183,7 +184,7 @@ function stored.warn_of_missing(c, read)
   local warnings = {}
   for i, p in ipairs(stored.list_missing(c, read)) do
     warnings[i] = ("the folder lacks the pushed %s policy, so its version %d stays active; " ..
-      "`veena policy rollback %s --file` withdraws it"):format(p.kind, p.version, p.kind)
+      "%s withdraws it"):format(p.kind, p.version, command_line.hint("policy", "rollback", p.kind, { "--file" }))
   end
   return warnings
 end

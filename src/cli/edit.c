@@ -4,6 +4,8 @@
  *   edit.read(prompt, complete)       -> text | nil, "interrupted" | nil, "end"
  *       the text has several lines if it was pasted or recalled
  *       complete(text before the cursor) -> text to insert, text to list the candidates or nil
+ *   edit.set_aside()                  keeps the input that is waiting for the next reads, so that a question skips it
+ *   edit.drop_aside()                 -> the rest of that input, which no read will return
  *   edit.remember(text)               one entry of the history, lines and all
  *   edit.call(f, ...)                 pcall(f, ...) that Ctrl-C ends with an error {interrupted = true}
  *
@@ -19,9 +21,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <termios.h>
 #include <unistd.h>
 #include <wchar.h>
 
+#include "base/buf.h"
 #include "cli/cli.h"
 
 #define HISTORY_ENTRIES 1000
@@ -32,6 +36,7 @@
 /* In bracketed paste mode, the terminal sends pasted text between PASTE_BEGIN and PASTE_END. */
 #define PASTE_MODE_ON "\033[?2004h"
 #define PASTE_MODE_OFF "\033[?2004l"
+#define PASTE_GAP_MS 100 /* A long paste arrives in pieces. It has ended after a pause of this length. */
 #define PASTE_BEGIN "\033[200~"
 #define PASTE_END L"\033[201~"
 
@@ -83,6 +88,21 @@ static bool await_input(void)
 	return !interrupted;
 }
 
+static struct buf aside;  /* input that was taken from the terminal before a question */
+static size_t aside_read; /* how much of it the editor has read */
+
+static ssize_t read_byte(char *byte)
+{
+	if (aside_read < aside.len) {
+		*byte = (char)aside.data[aside_read++];
+		return 1;
+	}
+	if (await_input())
+		return read(STDIN_FILENO, byte, 1);
+	errno = EINTR;
+	return -1;
+}
+
 /* Replaces libedit's reader, which notices Ctrl-C only if the signal interrupts its read. */
 static int read_character(EditLine *el, wchar_t *out)
 {
@@ -91,8 +111,8 @@ static int read_character(EditLine *el, wchar_t *out)
 
 	(void)el;
 	*out = L'\0';
-	while (await_input()) {
-		const ssize_t n = read(STDIN_FILENO, &byte, 1);
+	for (;;) {
+		const ssize_t n = read_byte(&byte);
 
 		if (n <= 0)
 			return (int)n;
@@ -105,8 +125,6 @@ static int read_character(EditLine *el, wchar_t *out)
 		if (len <= 1)
 			return 1;
 	}
-	errno = EINTR;
-	return -1;
 }
 
 /* ---- completion ---- */
@@ -127,7 +145,8 @@ static bool is_indentation(const LineInfo *li)
 		if (at[-1] != ' ' && at[-1] != '\t')
 			return false;
 	}
-	return li->cursor > li->buffer || strstr(edit.prompt, ">> ") || poll(&input, 1, 0) == 1;
+	return li->cursor > li->buffer || strstr(edit.prompt, ">> ") || aside_read < aside.len ||
+	       poll(&input, 1, 0) == 1;
 }
 
 static unsigned char on_tab(EditLine *el, int ch)
@@ -189,6 +208,40 @@ static unsigned char on_paste(EditLine *el, int ch)
 	return CC_REFRESH;
 }
 
+/* In canonical mode, the terminal would hold back a last line without its line break, and put it before the answer. */
+static int edit_set_aside(lua_State *L)
+{
+	struct pollfd input = { .fd = STDIN_FILENO, .events = POLLIN };
+	struct termios before;
+
+	(void)L;
+	if (tcgetattr(STDIN_FILENO, &before) != 0)
+		return 0;
+	struct termios raw = before;
+
+	raw.c_lflag &= (tcflag_t)~ICANON;
+	raw.c_cc[VMIN] = 1;
+	raw.c_cc[VTIME] = 0;
+	(void)tcsetattr(STDIN_FILENO, TCSANOW, &raw);
+	while (poll(&input, 1, PASTE_GAP_MS) == 1) {
+		const ssize_t n = read(STDIN_FILENO, buf_reserve(&aside, BUFSIZ), BUFSIZ);
+
+		if (n <= 0)
+			break;
+		buf_advance(&aside, (size_t)n);
+	}
+	(void)tcsetattr(STDIN_FILENO, TCSANOW, &before);
+	return 0;
+}
+
+static int edit_drop_aside(lua_State *L)
+{
+	lua_pushlstring(L, aside.len ? (const char *)aside.data + aside_read : "", aside.len - aside_read);
+	buf_clear(&aside);
+	aside_read = 0;
+	return 1;
+}
+
 /* The mode is on only at the prompt, because a pager or a question would get the brackets as input. */
 static void set_paste_mode(const char *sequence)
 {
@@ -209,6 +262,7 @@ static int edit_gc(lua_State *L)
 		history_end(edit.history);
 	if (edit.el)
 		el_end(edit.el);
+	buf_fini(&aside);
 	edit.history = NULL;
 	edit.el = NULL;
 	return 0;
@@ -345,8 +399,9 @@ static int edit_call(lua_State *L)
 int cli_open_edit(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
-		{ "open", edit_open }, { "read", edit_read }, { "remember", edit_remember },
-		{ "call", edit_call }, { NULL, NULL },
+		{ "open", edit_open }, { "read", edit_read },           { "remember", edit_remember },
+		{ "call", edit_call }, { "set_aside", edit_set_aside }, { "drop_aside", edit_drop_aside },
+		{ NULL, NULL },
 	};
 
 	luaL_newlib(L, functions);

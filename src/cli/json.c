@@ -25,8 +25,11 @@ static int json_decode(lua_State *L)
 	lua_settop(L, 1);
 	lua_pushcfunction(L, decode_raising);
 	lua_insert(L, 1);
-	if (lua_pcall(L, 1, 1, 0) == LUA_OK)
+	const int status = lua_pcall(L, 1, 1, 0);
+	if (status == LUA_OK)
 		return 1;
+	if (status == LUA_ERRMEM) /* That is no fault of the text. */
+		return lua_error(L);
 	lua_pushnil(L);
 	lua_insert(L, -2);
 	return 2;

@@ -211,6 +211,14 @@ static LUA_JUMPS int read_fault(lua_State *L)
 	return 0;
 }
 
+/* Lua puts the position of the running function before an error. One in the kit's own files means nothing to a user. */
+static const char *skip_kit_position(const char *text)
+{
+	int len = 0;
+	(void)sscanf(text, "lua/spec/%*[a-z_/].lua:%*[0-9]: %n", &len);
+	return text + len;
+}
+
 /* A fault of a policy is a table, what is wrong with the question a text. */
 static void take_error(lua_State *L, struct svc_policy_question *q)
 {
@@ -219,7 +227,7 @@ static void take_error(lua_State *L, struct svc_policy_question *q)
 		text = "the trial run exceeded its memory limit; use a smaller input, or return less from the policy";
 	q->result = text ? SVC_POLICY_ARGS : SVC_POLICY_FAULT;
 	if (text) {
-		(void)utf8_copy_clean(q->reason, sizeof(q->reason), str_of(text));
+		(void)utf8_copy_clean(q->reason, sizeof(q->reason), str_of(skip_kit_position(text)));
 		return;
 	}
 	lua_pushcfunction(L, read_fault);

@@ -304,8 +304,9 @@ for _, file in ipairs(c_files("tests")) do
 	check_form(file, text)
 end
 
-local check_lua_layers = dofile(arg[0]:match("^(.-)[^/]*$") .. "lua_layers.lua")
-if not arg[2] then check_lua_layers { list = list, read = read, exists = exists, find = find } end
+for _, name in ipairs(arg[2] and {} or { "lua_layers.lua", "printed_commands.lua" }) do
+	dofile(arg[0]:match("^(.-)[^/]*$") .. name) { list = list, read = read, exists = exists, find = find }
+end
 
 -- What somebody meets first stays short. Folders without a README are no part of the tree: a build, a node's data.
 for _, dir in ipairs(list("find . -mindepth 2 -maxdepth 2 -name README.md ! -path './.*/*' 2>/dev/null")) do

@@ -43,6 +43,16 @@ local MOVING = "1,3,2/1,2/Adding Replicas: 3\tRemoving Replicas: 2"
 local FIRST, SECOND = "1 execute, 1 verify, 1 elect", "2 execute, 2 verify, 2 elect"
 
 describe("the script of a plan for Kafka", function()
+	case("prints how to run it again from a folder with quotes in its name", function(sh)
+		prepare(sh)
+		sh:write("bin/kafka-reassign-partitions.sh", '#!/bin/sh\nkill -TERM "$(cat "$HOME/pid")"\n')
+		sh:write("shown-1", shown("1,2", "1,2"))
+		sh:ok([[mv b "it's 'b'"]])
+		local output = sh:exits(143,
+			[[PATH=$PWD/bin:$PATH BOOTSTRAP=k THROTTLE=5 sh -c 'echo $$ >pid; exec sh "$0"' "it's 'b'/run.sh"]])
+		assert.equal("it's 'b'/run.sh\n", sh:ok("echo " .. output:match("same variables: sh ([^\n]+)")))
+	end)
+
 	case("runs the batches in order, with credentials, and only while Kafka confirms each", function(sh)
 		save(sh, rows_of("1,2", "1,2"), "1 a\n2 b\n3 b")
 		plan(sh, "--drain 2 --minimal --batches b --batch-moves 1")

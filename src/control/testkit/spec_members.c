@@ -10,10 +10,19 @@
 #include "model/records.h"
 #include "model/rules.h"
 
-/* For how long the leader itself has heard nothing of it. */
+static bool has_silence(const struct cluster_view *v, struct str id)
+{
+	for (size_t i = 0; i < v->silence_count; i++) {
+		if (str_eq(v->silences[i].member, id))
+			return true;
+	}
+	return false;
+}
+
+/* For how long the leader itself has heard nothing of it. The member's own field counts before that of its evidence. */
 static LUA_JUMPS void add_silence(lua_State *L, struct spec_cluster *c, int index, struct str id)
 {
-	if (lua_getfield(L, index, "silent_s") != LUA_TNIL) {
+	if (lua_getfield(L, index, "silent_s") != LUA_TNIL && !has_silence(&c->view, id)) {
 		const size_t n = c->view.silence_count;
 		struct view_silence *all = arena_alloc(&c->arena, (n + 1) * sizeof(*all));
 		if (n > 0)

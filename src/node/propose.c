@@ -194,6 +194,8 @@ static void append_shared(struct node *n, uint64_t now_ns)
 	}
 	if (rc == 0)
 		node_gate_note_use(n, &entry);
+	if (rc == 0 && s->count == 1)
+		s->lone_index = entry.index;
 	entry_unref(&entry);
 	s->count = 0;
 }
@@ -206,6 +208,7 @@ uint64_t node_propose_drain(struct node *n)
 	struct node_proposal p;
 	const uint64_t now_ns = clock_mono_ns();
 	size_t left = room(n);
+	node_shared_note_commit(&n->shared, n->view.commit_index, n->now);
 	/* As many as the queue holds: who refills it meanwhile waits for the next turn, so a turn has an end. */
 	for (size_t i = 0; i < NODE_QUEUE_SLOTS; i++) {
 		if (!queue_take(n->urgent, &p) && (left == 0 || !queue_take(n->proposals, &p)))
@@ -225,7 +228,7 @@ uint64_t node_propose_drain(struct node *n)
 			if (n->shared.count == NODE_SHARED_MAX ||
 			    (n->shared.count > 0 && n->shared.term != n->view.term))
 				append_shared(n, now_ns);
-			node_shared_add(&n->shared, &p, n->view.term);
+			node_shared_add(&n->shared, &p, n->view.term, n->now);
 			continue;
 		}
 		if (b.count == BATCH_ENTRIES || b.bytes + p.entry->len > BATCH_BYTES)

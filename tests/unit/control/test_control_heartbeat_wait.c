@@ -116,7 +116,7 @@ static void test_prompted_heartbeat_does_not_wait(void **state)
 }
 
 /* Returns when the shared entry is due. */
-static uint64_t add(struct node_shared *shared, uint32_t wait_ms)
+static uint64_t add(struct node_shared *shared, uint32_t wait_ms, uint64_t at_ms)
 {
 	struct node_proposal p = { .share_ms = wait_ms };
 	struct entry_builder b;
@@ -125,7 +125,7 @@ static uint64_t add(struct node_shared *shared, uint32_t wait_ms)
 	entry_builder_add(&b, CMD_BROKER_RENEW, &(struct cmd_broker_renew){ S("b1"), S("0123456789abcdef"), 1, 9000 });
 	assert_int_equal(entry_builder_finish(&b, &(struct entry_header){ .origin = S("n1") }, &p.entry, NULL), 0);
 	entry_builder_fini(&b);
-	node_shared_add(shared, &p, 1);
+	node_shared_add(shared, &p, 1, at_ms);
 	return shared->due_ms;
 }
 
@@ -135,11 +135,33 @@ static void test_shortest_wait_counts_from_the_last_shared_entry(void **state)
 
 	(void)state;
 	entry_builder_init(&shared.builder);
-	assert_int_equal(add(&shared, 500), 1500);
-	assert_int_equal(add(&shared, 500), 1500);
-	assert_int_equal(add(&shared, SVC_HEARTBEAT_NO_WAIT), 1001);
-	assert_int_equal(add(&shared, 500), 1001);
+	assert_int_equal(add(&shared, 500, 1001), 1500);
+	assert_int_equal(add(&shared, 500, 1001), 1500);
+	assert_int_equal(add(&shared, SVC_HEARTBEAT_NO_WAIT, 1001), 1001);
+	assert_int_equal(add(&shared, 500, 1001), 1001);
 	entry_builder_fini(&shared.builder);
+}
+
+/* Returns the wait of a heartbeat that arrives at that time, after a lone one was appended at 1000. */
+static uint64_t wait_after_lone_heartbeat(raft_index commit_index, uint64_t at_ms)
+{
+	static struct node_shared shared;
+
+	shared = (struct node_shared){ .flushed_ms = 1000, .lone_index = 7 };
+	entry_builder_init(&shared.builder);
+	node_shared_note_commit(&shared, commit_index, 1020);
+	const uint64_t due_ms = add(&shared, 500, at_ms);
+
+	entry_builder_fini(&shared.builder);
+	return due_ms - at_ms;
+}
+
+static void test_client_that_serves_members_in_turn_does_not_wait(void **state)
+{
+	(void)state;
+	assert_int_equal(wait_after_lone_heartbeat(7, 1050), 0);
+	assert_int_equal(wait_after_lone_heartbeat(7, 1100), 400);
+	assert_int_equal(wait_after_lone_heartbeat(6, 1050), 450); /* The lone one has had no response yet. */
 }
 
 int main(void)
@@ -151,6 +173,7 @@ int main(void)
 		TEST(test_repeated_heartbeat_of_a_worker_waits_briefly),
 		TEST(test_prompted_heartbeat_does_not_wait),
 		cmocka_unit_test(test_shortest_wait_counts_from_the_last_shared_entry),
+		cmocka_unit_test(test_client_that_serves_members_in_turn_does_not_wait),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

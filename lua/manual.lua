@@ -96,9 +96,12 @@ local function list_tunables(name)
     local kind = heading:match("^(%a+) parameters$")
     if default and (kind or heading:find(" settings$")) then
       local range, meaning = rest:match("^(%d+ to %d+) | (.*)$")
-      local command = kind and "policy set " .. kind:lower() or "settings set"
-      local usage = ("Default: %s.%s Change it with `veena %s %s=VALUE`.")
-        :format(default, range and (" Range: %s."):format(range) or "", command, name)
+      local command = command_line.hint("settings", "set", name .. "=VALUE")
+      if kind then
+        command = command_line.hint("policy", "set", kind:lower(), name .. "=VALUE")
+      end
+      local usage = ("Default: %s.%s Change it with %s.")
+        :format(default, range and (" Range: %s."):format(range) or "", command)
       table.insert(entries, { title = kind and ("a parameter of the %s policy"):format(kind:lower()) or "a setting",
         path = CONFIGURATION, blocks = paragraphs{ meaning or rest, usage } })
     end
@@ -118,7 +121,8 @@ local function layout_parameter(name)
   if name:find("_label$") then
     table.insert(texts, 1, "It names a topic label that overrides this parameter for that topic.")
   end
-  table.insert(texts, ("It is off by default. Change it with `veena policy set layout %s=VALUE`."):format(name))
+  local command = command_line.hint("policy", "set", "layout", name .. "=VALUE")
+  table.insert(texts, ("It is off by default. Change it with %s."):format(command))
   return { title = "a parameter of the layout policy", path = GOALS, blocks = paragraphs(texts) }
 end
 

@@ -7,26 +7,29 @@
 #include <assert.h>
 
 #define TURNAROUND_DIVISOR 12 /* A client sends its next request within this part of a wait. */
+#define SMALL_ENTRY_MAX 6     /* After a larger entry, other heartbeats arrive as soon as that request. */
 
-/* One client may send the heartbeats of several members in turn, each after the last response. No other would join the
- * one that waits, so the client would pay the whole wait for each member. */
-static bool follows_lone_heartbeat(const struct node_shared *s, const struct node_proposal *p, uint64_t now_ms)
+/* One client may send the heartbeats of several members in turn, each after the last response. It would pay the whole
+ * wait for each member. The window shrinks as the entry grows, so an unrelated heartbeat hits it equally rarely. */
+static bool follows_response(const struct node_shared *s, const struct node_proposal *p, uint64_t now_ms)
 {
-	return s->lone_committed_ms != 0 && now_ms <= s->lone_committed_ms + p->share_ms / TURNAROUND_DIVISOR;
+	if (s->last_committed_ms == 0 || s->last_count > SMALL_ENTRY_MAX)
+		return false;
+	return now_ms <= s->last_committed_ms + p->share_ms / TURNAROUND_DIVISOR / s->last_count;
 }
 
 void node_shared_note_commit(struct node_shared *s, raft_index commit_index, uint64_t now_ms)
 {
-	if (s->lone_index == 0 || commit_index < s->lone_index)
+	if (s->last_index == 0 || commit_index < s->last_index)
 		return;
-	s->lone_index = 0;
-	s->lone_committed_ms = now_ms;
+	s->last_index = 0;
+	s->last_committed_ms = now_ms;
 }
 
 void node_shared_add(struct node_shared *s, const struct node_proposal *p, raft_term term, uint64_t now_ms)
 {
 	assert(s->count < NODE_SHARED_MAX);
-	const uint64_t due_ms = follows_lone_heartbeat(s, p, now_ms) ? now_ms : s->flushed_ms + p->share_ms;
+	const uint64_t due_ms = follows_response(s, p, now_ms) ? now_ms : s->flushed_ms + p->share_ms;
 	if (s->count == 0)
 		s->term = term;
 	if (s->count == 0 || due_ms < s->due_ms)
@@ -44,8 +47,9 @@ struct slab *node_shared_finish(struct node_shared *s, const char *origin, uint6
 	assert(rc == 0); /* NODE_SHARED_MAX heartbeats are far below an entry's limit. */
 	entry_builder_clear(&s->builder);
 	s->flushed_ms = now_ms;
-	s->lone_index = 0;
-	s->lone_committed_ms = 0;
+	s->last_count = s->count;
+	s->last_index = 0;
+	s->last_committed_ms = 0;
 	return entry;
 }
 

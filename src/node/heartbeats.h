@@ -16,9 +16,10 @@ struct node_shared {
 	raft_term term;      /* in which they were accepted */
 	uint64_t due_ms;     /* the entry is appended by then */
 	uint64_t flushed_ms; /* when the last shared entry was appended */
-	/* If that had a single proposal: its index until it is committed, and then the time of that. Otherwise 0. */
-	raft_index lone_index;
-	uint64_t lone_committed_ms;
+	/* Of that entry: its index until it is committed, then the time of that, and its number of proposals. */
+	raft_index last_index;
+	uint64_t last_committed_ms;
+	size_t last_count;
 };
 
 /* Heartbeat entries that were committed since the last snapshot. */
@@ -30,7 +31,7 @@ struct node_heartbeat_count {
 void node_shared_add(struct node_shared *s, const struct node_proposal *p, raft_term term, uint64_t now_ms);
 /* Call it in each turn, before adding proposals. */
 void node_shared_note_commit(struct node_shared *s, raft_index commit_index, uint64_t now_ms);
-/* Returns the entry of all waiting proposals. The caller responds to them, sets `lone_index` and resets `count`. */
+/* Returns the entry of all waiting proposals. The caller responds to them, sets `last_index` and resets `count`. */
 struct slab *node_shared_finish(struct node_shared *s, const char *origin, uint64_t now_ms);
 
 bool node_entry_is_heartbeat(const struct entry *e);

@@ -192,10 +192,10 @@ static void append_shared(struct node *n, uint64_t now_ns)
 		else
 			pending_add(n, entry.index, &s->replies[i], true, now_ns);
 	}
-	if (rc == 0)
+	if (rc == 0) {
 		node_gate_note_use(n, &entry);
-	if (rc == 0 && s->count == 1)
-		s->lone_index = entry.index;
+		s->last_index = entry.index;
+	}
 	entry_unref(&entry);
 	s->count = 0;
 }

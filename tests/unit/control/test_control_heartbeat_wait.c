@@ -142,12 +142,12 @@ static void test_shortest_wait_counts_from_the_last_shared_entry(void **state)
 	entry_builder_fini(&shared.builder);
 }
 
-/* Returns the wait of a heartbeat that arrives at that time, after a lone one was appended at 1000. */
-static uint64_t wait_after_lone_heartbeat(raft_index commit_index, uint64_t at_ms)
+/* Returns the wait of a heartbeat that arrives at that time, after an entry of `count` was appended at 1000. */
+static uint64_t wait_after_entry(size_t count, raft_index commit_index, uint64_t at_ms)
 {
 	static struct node_shared shared;
 
-	shared = (struct node_shared){ .flushed_ms = 1000, .lone_index = 7 };
+	shared = (struct node_shared){ .flushed_ms = 1000, .last_index = 7, .last_count = count };
 	entry_builder_init(&shared.builder);
 	node_shared_note_commit(&shared, commit_index, 1020);
 	const uint64_t due_ms = add(&shared, 500, at_ms);
@@ -159,9 +159,12 @@ static uint64_t wait_after_lone_heartbeat(raft_index commit_index, uint64_t at_m
 static void test_client_that_serves_members_in_turn_does_not_wait(void **state)
 {
 	(void)state;
-	assert_int_equal(wait_after_lone_heartbeat(7, 1050), 0);
-	assert_int_equal(wait_after_lone_heartbeat(7, 1100), 400);
-	assert_int_equal(wait_after_lone_heartbeat(6, 1050), 450); /* The lone one has had no response yet. */
+	assert_int_equal(wait_after_entry(1, 7, 1050), 0);
+	assert_int_equal(wait_after_entry(1, 7, 1100), 400);
+	assert_int_equal(wait_after_entry(1, 6, 1050), 450); /* The lone one has had no response yet. */
+	assert_int_equal(wait_after_entry(3, 7, 1030), 0);   /* Other members have shared the entry. */
+	assert_int_equal(wait_after_entry(3, 7, 1050), 450);
+	assert_int_equal(wait_after_entry(7, 7, 1021), 479);
 }
 
 int main(void)

@@ -22,13 +22,26 @@ local function read_line()
   return table.concat(bytes)
 end
 
+-- Lines that were pasted at the REPL's prompt run after the question.
+local function keep_pasted_lines()
+  if audience.has_prompt and not audience.is_fed then
+    edit.set_aside()
+  end
+end
+
+---@param prompt string
+---@return string? password
+---@return string? problem
+function question.ask_password(prompt)
+  keep_pasted_lines()
+  return term.secret(prompt)
+end
+
 ---@param text string
 ---@param is_yes_by_default? boolean
 ---@return boolean consents
 function question.ask(text, is_yes_by_default)
-  if audience.has_prompt and not audience.is_fed then
-    edit.set_aside()
-  end
+  keep_pasted_lines()
   local was_waiting = term.has_input()
   io.stderr:write(text, is_yes_by_default and " [Y/n] " or " [y/N] ")
   local line = read_line()

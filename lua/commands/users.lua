@@ -11,6 +11,7 @@ local grants = require "veena.commands.grants"
 local guard = require "veena.commands.guard"
 local http = require "veena.http"
 local output = require "veena.output"
+local question = require "veena.question"
 local term = require "veena.term"
 
 local PASSWORD_OPTIONS = {
@@ -42,7 +43,7 @@ end
 -- ---- passwords ----
 
 local function ask_twice(name)
-  local one, why = term.secret(("new password for %s: "):format(name))
+  local one, why = question.ask_password(("new password for %s: "):format(name))
   if not one then
     client.fail(EXIT.USAGE, (why or "no password was given")
       .. "; use --user-password-file or --user-password-stdin")

@@ -255,13 +255,21 @@ static void set_paste_mode(const char *sequence)
 
 /* ---- the session ---- */
 
+/* el_end discards the input that waits on the terminal, which after `quit` belongs to the shell. It leaves the terminal
+ * alone once editing is off, and el_gets has already restored the modes. */
+static void end_editor(void)
+{
+	el_set(edit.el, EL_EDITMODE, 0);
+	el_end(edit.el);
+}
+
 static int edit_gc(lua_State *L)
 {
 	(void)L;
 	if (edit.history)
 		history_end(edit.history);
 	if (edit.el)
-		el_end(edit.el);
+		end_editor();
 	buf_fini(&aside);
 	edit.history = NULL;
 	edit.el = NULL;

@@ -24,6 +24,25 @@ end
 
 local function action_of(fleet) return fleet.node:get("/v1/users/fleet", 200).json.grants[1].action end
 
+describe("the REPL", function()
+	Fleet.case("keeps the lines after a password prompt, and leaves those after quit to the shell", FLEET,
+		function(fleet, c)
+			in_shell(fleet, c, function(terminal)
+				terminal:line("veena")
+				terminal:prompt(30000)
+				terminal:paste("users add carol\nprint(6 * 7)\n", true)
+				terminal:wait("new password for carol:", 30000)
+				terminal:line("a-password")
+				terminal:wait("repeat the password:")
+				terminal:line("a-password")
+				terminal:wait("\n42\n", 30000)
+
+				terminal:paste("quit\nyq after\n", true)
+				terminal:wait("yq-after", 30000)
+			end)
+		end)
+end)
+
 describe("a question", function()
 	Fleet.case("takes one line of a fed script, and only y or yes for consent", FLEET, function(fleet, c)
 		in_shell(fleet, c, function(terminal)

@@ -26,6 +26,14 @@ local Record, List, Assignment = { __name = "record" }, { __name = "list" }, {}
 
 local is_users_field = {} ---@type table<string, boolean>
 
+---A variable that gets a table constructor holds no record, as `total` in `total.leaders = (total.leaders or 0) + 1`.
+---@param text string
+---@param variable string empty if the table is the value of an index or a call
+---@return boolean
+local function is_own_table(text, variable)
+  return variable ~= "" and text:find("%f[%w_.]" .. variable .. "%s*=%s*{") ~= nil
+end
+
 ---Finds the fields that the code starts for itself, as `m.leaders = (m.leaders or 0) + 1` does. Such code relies on
 ---nil, so the column of that name is no field for it. An assignment's `leader` was a field before the others.
 ---@param text string
@@ -34,10 +42,10 @@ function records.note_own_fields(text, is_alone)
   if is_alone then
     is_users_field = {}
   end
-  for name in text:gmatch("%.([%l_]+)%s*=[^=]") do
+  for variable, name in text:gmatch("([%w_]*)%.([%l_]+)%s*=[^=]") do
     local is_tested = text:find("%." .. name .. "%s+or%s") or text:find("not%s+[%w_.%[%]]+%." .. name .. "%f[^%w_]")
       or text:find("%." .. name .. "%s*[=~]=%s*nil")
-    if is_tested and name ~= "leader" then
+    if is_tested and name ~= "leader" and not is_own_table(text, variable) then
       is_users_field[name] = true
     end
   end

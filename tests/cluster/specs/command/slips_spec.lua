@@ -68,6 +68,8 @@ describe("the REPL", function()
 		assert.equal("1\tmine\tup\n", sh:ok("veena run count.lua 2>&1"))
 		assert.equal("1\n", sh:ok([[veena -e 'm = member("n1") m.leaders = (m.leaders or 0) + 1 return m.leaders']]))
 		assert.equal("3\n", sh:ok([[veena -e 'return member("n1").leaders or 0']]))
+		assert.equal("3\tup\n", sh:ok([[veena -e 'local row = {} local m = member("n1")
+			row.leaders = (row.leaders or 0) + m.leaders row.state = m.state or "?" print(row.leaders, row.state)']]))
 	end)
 
 	harness.case("says which function a variable hides, and gives it back", ONE, function(c)

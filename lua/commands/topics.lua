@@ -324,8 +324,8 @@ local delete = {
       what = "deleting topic " .. name, done = "deleted " .. name,
     })
     if not (kind.is_stateless or call.options["dry-run"] or call.global.json or call.is_function) then
-      io.stderr:write("if it stored data that you need, run `veena topics undelete ", output.clean(name),
-        "` or `veena recovery hold` before the brokers delete it, by default in 10 minutes\n")
+      io.stderr:write("if it stored data that you need, run ", command_line.hint("topics", "undelete", name),
+        " or `veena recovery hold` before the brokers delete it, by default in 10 minutes\n")
     end
   end,
 }

@@ -6,6 +6,7 @@ local EXEMPT = { "^lua/command_line%.lua$", "^lua/help%.lua$", "^lua/repl/", "^l
 local PATTERNS = {
 	"`veena [^`\"]*%%[sq]", -- "run `veena why %s`"
 	"`veena [^`\"]*\" %.%. [%w(]", -- "run `veena why " .. name
+	"`veena [^`\"]* \", [%w(]", -- write("run `veena why ", name)
 	"[\":] ?veena [%l-]+ [%l-]* ?%%[sq]", -- "reproduce: veena policy check %s"
 	"\"veena [%l-]+ [%l-]* ?\" %.%. [%w(]", -- "veena help " .. code
 }

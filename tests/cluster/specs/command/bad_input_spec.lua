@@ -19,6 +19,8 @@ describe("a printed command", function()
 
 		local out = sh:ok("veena topics create --stateless --partitions 1 -- -a")
 		sh:ok(assert(out:match("run `(veena why [^`]+)`"), out), "-a")
+		out = sh:ok("veena topics create -- -b && veena topics delete --yes -- -b 2>&1")
+		assert.matches("`veena topics undelete -- -b`", out, 1, true)
 
 		local repetition = sh:ok("veena init 'new $dir!' 127.0.0.1"):match("connect:\n  (%. .-) && veena")
 		sh:ok(("(%s && echo $VEENA_CACERT)"):format(repetition), c.dir .. "/new $dir!/ca.pem")

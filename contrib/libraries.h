@@ -25,8 +25,8 @@
 #if ZSTD_VERSION_NUMBER < 10300
 #error "zstd is too old: veena needs 1.3 or later"
 #endif
-#if MDB_VERSION_FULL < MDB_VERINT(0, 9, 15)
-#error "LMDB is too old: veena needs 0.9.15 or later"
+#if MDB_VERSION_FULL < MDB_VERINT(0, 9, 17) /* for mdb_txn_id */
+#error "LMDB is too old: veena needs 0.9.17 or later"
 #endif
 #if MSGPACK_VERSION_MAJOR < 1
 #error "msgpack-c is too old: veena needs 1.0 or later"

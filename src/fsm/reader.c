@@ -172,16 +172,20 @@ uint64_t fsm_oldest_read_ms(struct fsm *f, uint64_t now_ms)
 /* ---- the apply thread's side ---- */
 
 #define TAKE_TRIES 2000 /* of a millisecond each; a turn is far shorter */
+#define HOLD_TRIES 200  /* of those, during which no new turn starts */
 
+/* A busy reader starts each turn right after the last, so looking for the gap between them is not enough. */
 static bool take(struct fsm_reader *r)
 {
-	for (int i = 0; i < TAKE_TRIES; i++) {
+	bool is_taken = false;
+	for (int i = 0; i < TAKE_TRIES && !is_taken; i++) {
 		uint32_t idle = IDLE;
-		if (atomic_compare_exchange_strong(&r->state, &idle, TAKEN))
-			return true;
-		nanosleep(&(struct timespec){ .tv_nsec = 1000000 }, NULL);
+		is_taken = atomic_compare_exchange_strong(&r->state, &idle, TAKEN);
+		atomic_store(&r->fsm->parking, !is_taken && i < HOLD_TRIES);
+		if (!is_taken)
+			nanosleep(&(struct timespec){ .tv_nsec = 1000000 }, NULL);
 	}
-	return false;
+	return is_taken;
 }
 
 /* Leaves readers_lock held until readers_give_back, so that no reader comes or goes meanwhile. A copy or a sync may

@@ -25,7 +25,7 @@ local FAULTS = {
 	{ "counts the lease from the response", "late-response", "had two owners|after its lease",
 		SESSION, "sent + 0.75", "now() + 0.85" },
 	{ "stays with a dead server", "failover", "did not hand|not every shard",
-		SERVERS, "self._learned_url or self.urls[self._at % len(self.urls)]", "self.urls[0]" },
+		SERVERS, "self._learned_url or self._in_use[self._at % len(self._in_use)]", "self._in_use[0]" },
 	{ "sends heartbeats without a response", "deaf", "gets no response",
 		SESSION, "if session.is_unanswered:", "if False:" },
 	{ "releases only once", "lost-release", "did not hand jobs/0 over", SESSION, "sent = now()",

@@ -183,11 +183,14 @@ func TestLoadIsReportedNoMoreOftenThanTheServerAsks(t *testing.T) {
 	}
 }
 
-// joined is what errors.Join returns from Go 1.20 on.
-type joined []error
+// joined is what errors.Join returns from Go 1.20 on. The vet of Go 1.19 refuses this Unwrap on an error type itself.
+type (
+	joined struct{ parts }
+	parts  []error
+)
 
-func (j joined) Error() string   { return fmt.Sprint([]error(j)) }
-func (j joined) Unwrap() []error { return j }
+func (j joined) Error() string  { return fmt.Sprint([]error(j.parts)) }
+func (p parts) Unwrap() []error { return p }
 
 func TestFailedStopIsLogged(t *testing.T) {
 	lost := errors.New("the last upload failed")
@@ -198,9 +201,9 @@ func TestFailedStopIsLogged(t *testing.T) {
 		{nil, false},
 		{context.Canceled, false},
 		{fmt.Errorf("query: %w", context.Canceled), false},
-		{joined{context.Canceled, context.Canceled}, false},
+		{joined{parts{context.Canceled, context.Canceled}}, false},
 		{lost, true},
-		{fmt.Errorf("close: %w", joined{context.Canceled, lost}), true},
+		{fmt.Errorf("close: %w", joined{parts{context.Canceled, lost}}), true},
 	} {
 		var logged strings.Builder
 		s, calls := newScript()

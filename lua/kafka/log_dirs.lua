@@ -62,7 +62,8 @@ return function(content, warn)
   local at = content:match("^[ \t]*(){") or content:match("[\r\n][ \t]*(){") or fail()
   while at do
     local document = content:match("^%b{}", at) or content:sub(at)
-    local decoded = json.decode(document) or fail(json_errors.describe(content, at, at + #document - 1))
+    local decoded = json.decode(document)
+      or fail(json_errors.describe(content, at, at + #document - 1) or "invalid JSON")
     for _, broker in ipairs(items_of(decoded, "brokers")) do
       add_broker(sizes, broker, warn)
     end

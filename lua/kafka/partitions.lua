@@ -262,9 +262,9 @@ return function(content, warn)
   elseif content:find("Topic:", 1, true) and ("\n" .. content):find("[\r\n][ \t]*Topic:") then
     return read_description(content, warn)
   elseif document == nil and current then
-    text.fail(nil, "%s", json_errors.describe(content, content:find(current, 1, true)))
+    text.fail(nil, "%s", json_errors.describe(content, content:find(current, 1, true)) or "invalid JSON")
   elseif document == nil and content:find("^%s*[%[{]") and not content:find('"kind"%s*:') then -- It is not a dump.
-    text.fail(nil, "%s", json_errors.describe(content))
+    text.fail(nil, "%s", json_errors.describe(content) or "invalid JSON")
   end
   return nil
 end

@@ -1,5 +1,11 @@
 -- The readers of Kafka's files. Each may raise only its own error.
 
+-- The parser has a fuzz target of its own. Here an error may be at any offset, or be no error of the syntax.
+package.loaded["veena.json"].find_error = function(text)
+	if #text % 4 ~= 0 then return (text:byte(-1) * 31) % (#text + 1), "unexpected text" end
+end
+package.loaded["veena.json_errors"] = dofile("lua/json_errors.lua")
+
 local modules = {}
 for _, name in ipairs { "text", "cells", "broker_table", "brokers", "topic_settings", "partitions", "log_dirs" } do
 	modules[name] = dofile("lua/kafka/" .. name .. ".lua")

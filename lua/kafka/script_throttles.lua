@@ -155,8 +155,14 @@ restore_throttles() {
 		while read -r action type name options <&3; do
 			[ "$action" = alter ] || continue
 			# shellcheck disable=SC2086 # The options are several words.
-			run kafka-configs.sh --bootstrap-server "$BOOTSTRAP" --alter --entity-type "$type" --entity-name "$name" \
-				$options 3<&- || :
+			reply=$(run kafka-configs.sh --bootstrap-server "$BOOTSTRAP" --alter --entity-type "$type" \
+				--entity-name "$name" $options 2>&1 3<&-) || :
+			case $reply in
+			*"All sensitive broker config"*)
+				warn "warning: kafka-configs before Kafka 4 cannot change broker $name, which has a dynamic password." \
+					"Put the tools of Kafka 4 on the PATH to restore its throttle. They also work with older brokers." ;;
+			?*) printf '%s\n' "$reply" ;;
+			esac
 		done 3<<-END
 			$differences
 		END

@@ -83,6 +83,7 @@ local function configure()
 	end
 	local configs = kafka.brokers[name] or (kafka.topics[name] or {}).configs or exit(1, "Error: no " .. name)
 	if has("--describe") then return print_configs("Dynamic configs for topic " .. name, configs) end
+	if configs["ssl.key.password"] then exit(1, "All sensitive broker config entries must be specified for --alter") end
 	for key in (option("--delete-config") or ""):gmatch("[^,]+") do
 		if not configs[key] then exit(1, "Invalid config(s): " .. key) end
 		configs[key] = nil

@@ -341,6 +341,13 @@ describe("the throttles of a plan for Kafka", function()
 		assert_configs(sh, throttled_kafka())
 	end)
 
+	case("need the tools of Kafka 4 on a broker with a dynamic password, which the script says", function(sh)
+		local kafka = throttled_kafka()
+		kafka.brokers["1"]["ssl.key.password"] = "null"
+		plan_on(sh, kafka, "")
+		assert.matches("broker 1, which has a dynamic password.*tools of Kafka 4.*still set on: broker 1%.", run_on(sh, 1))
+	end)
+
 	case("of a batch that was started by hand are not taken for standing ones", function(sh)
 		local kafka = throttled_kafka()
 		kafka.brokers["1"] = {}

@@ -80,7 +80,6 @@ end
 -- than the search did, so a brief audit leaves the problem empty.
 ---@type fun(plan: engine.Plan, is_reported: function, report: function)
 local function check_worklist(plan, is_reported, report)
-  local _, is_brief = plan.cluster:audit_part()
   local lists = {}
   local seen = {}
   for _, goal in ipairs(plan.goals) do
@@ -93,7 +92,7 @@ local function check_worklist(plan, is_reported, report)
       local name = name_of(at)
       if not seen[goal][name] and (at.hook_error or is_reported(plan, goal)) then
         seen[goal][name] = true
-        if is_brief and at.check.hook == "forbids" and not goal.soft then
+        if plan.is_brief and at.check.hook == "forbids" and not goal.soft then
           report(goal.name, name, "", 1)
         else
           table.insert(lists[goal], at)

@@ -49,6 +49,7 @@ local planner = {}
 ---@field protects_logs? boolean
 ---@field keeps_counts? boolean only a `raised` partition lacks replicas, as in a plan for Kafka
 ---@field is_audit? boolean the run only lists the broken rules
+---@field is_brief? boolean that audit names the partitions, but not what is wrong with them
 ---@field is_pressing? boolean repairs and drains run although no slot is free
 ---@field depends_on_time? boolean a timer is running, or the seed was used; owned by clock.lua
 ---@field shortcuts_settled? boolean the worklist may start the shortcuts for the items that were settled
@@ -214,10 +215,11 @@ end
 ---@type fun(cluster: table, params: table?, extra: engine.Extra?): engine.Plan
 function planner.begin(cluster, params, extra)
   local plan = goals.new_plan(cluster, "plan", params, extra)
-  local audit_part = cluster:audit_part()
+  local audit_part, is_brief = cluster:audit_part()
   assert(options.check(plan.options))
   cluster:check_params(params or {})
   plan.is_audit = audit_part ~= nil
+  plan.is_brief = is_brief
   local is_enabled = plan.slots.moves > 0
   if plan.is_pushed then
     choose_shortcuts(plan)

@@ -45,6 +45,7 @@ local shortcuts = {}
 ---@field targets table<table, engine.Answer> by the member that would receive it from another one
 ---@field additions table<table, engine.Answer> by the member that would receive a new one
 ---@field permitted table<string, boolean> the ids of the members that may keep their replicas
+---@field permits_all? boolean every member may keep its replicas; nil until a brief audit has asked
 ---@field counted table<table, engine.Answer> like `holders`, for the counters that the worklist's examination sees
 
 ---@class engine.StandInKind
@@ -311,6 +312,19 @@ local function list_replicas(plan, item, permitted)
   return list, is_moving
 end
 
+---@type fun(plan: engine.Plan, memo: engine.Memo, topic: engine.Topic): boolean
+local function permits_all_holders(plan, memo, topic)
+  for _, m in ipairs(plan.members) do
+    if m.replicas + m.singles > 0 then
+      local answer, is_by_labels = ask_about_topic(plan, memo, topic, "holders", m)
+      if answer or not is_by_labels then
+        return false
+      end
+    end
+  end
+  return true
+end
+
 ---Returns the numbers of the item's partitions with a replica that the goal forbids, and whether any partition of the
 ---item is moving. Returns nil if the hook has to be asked about each replica. The goal must apply to the topic.
 ---@type fun(plan: engine.Plan, goal: engine.Goal, item: engine.Item): integer[]?, boolean?
@@ -322,6 +336,13 @@ function shortcuts.list_forbidden(plan, goal, item)
     return nil
   end
   local scope = scope_of_labels(plan, memo, topic)
+  -- A brief audit keeps no worklist, so it need not read the partitions to find those that are moving.
+  if plan.is_brief and scope.permits_all == nil then
+    scope.permits_all = permits_all_holders(plan, memo, topic)
+  end
+  if scope.permits_all then
+    return {}, false
+  end
   local permitted = scope.permitted ---@type table<string, any>
   local for_anyone = ask_about_topic(plan, memo, topic, "holders", ANYONE)
   if for_anyone == false then

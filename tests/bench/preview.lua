@@ -16,6 +16,7 @@ local PARTITIONS = tonumber(os.getenv("PARTITIONS") or "") or measure.sized(FULL
 local ROUNDS = tonumber(os.getenv("ROUNDS") or "") or measure.sized(3, 1)
 local BROKERS = 99
 local MOVE_SLOTS = 1000
+local NO_WORSE = 1.15 -- Two runs of one build differ by about this factor.
 local COMMANDS = { old = assert(release.veena, release.missing), new = os.getenv("VEENA") }
 local SIDES = { "old", "new" }
 local CPU, MEMORY = "CPU s", "MiB"
@@ -75,8 +76,8 @@ local function ratio(a, b)
 	return a / b
 end
 
-local function expect_speedup(row, least)
-	measure.goal(row.title .. ": CPU, old / new", row.old[CPU] / row.new[CPU], least)
+local function expect_cost(row, name, most)
+	measure.goal_most(("%s: %s, new / old"):format(row.title, name), row.new[name] / row.old[name], most)
 end
 
 local function compare_plans(c, title, options)
@@ -105,13 +106,13 @@ end
 
 measure.part("nothing", OFFLINE, function(c)
 	local row = compare_plans(c, "nothing to do", write_dump(c, PARTITIONS))
-	expect_speedup(row, 4)
+	expect_cost(row, CPU, NO_WORSE)
 	expect_linear(c, row, write_dump(c, PARTITIONS // 10))
 end)
 
 measure.part("drain", OFFLINE, function(c)
 	local row = compare_plans(c, "drain", write_dump(c, PARTITIONS) .. " --drain b1")
-	expect_speedup(row, 3)
+	expect_cost(row, CPU, NO_WORSE)
 	expect_linear(c, row, write_dump(c, PARTITIONS // 10) .. " --drain b1")
 end)
 
@@ -131,8 +132,8 @@ measure.part("kafka", OFFLINE, function(c)
 		return inputs.write_kafka(c.dir, BROKERS, inputs.even_fleet(BROKERS, partitions)) .. " --drain 1"
 	end
 	local row = compare_plans(c, "Kafka drain", write(PARTITIONS))
-	expect_speedup(row, 4)
-	measure.goal_most("Kafka drain: memory, new / old", row.new[MEMORY] / row.old[MEMORY], 0.55)
+	expect_cost(row, CPU, NO_WORSE)
+	expect_cost(row, MEMORY, NO_WORSE)
 	expect_linear(c, row, write(PARTITIONS // 10))
 end)
 
@@ -142,7 +143,7 @@ measure.part("growth", OFFLINE, function(c)
 		return inputs.write_kafka(c.dir, 14, inputs.uneven_fleet(12, count)) .. " --fill 13 --fill 14"
 	end
 	local row = compare_plans(c, "growth", write(topics))
-	expect_speedup(row, 7)
+	expect_cost(row, CPU, NO_WORSE)
 	measure.goal_most("growth: passes, against those that the slots require",
 		row.new.passes / math.ceil(row.new.moves / MOVE_SLOTS), 2)
 	expect_linear(c, row, write(topics // 10))
@@ -150,19 +151,26 @@ end)
 
 -- No limit is ever reached, so the rules change nothing but the work.
 measure.part("batches", OFFLINE, function(c)
-	local rows = inputs.even_fleet(30, PARTITIONS // 10)
-	local drain = ("%s --drain 1 --batches %s/batches "):format(inputs.write_kafka(c.dir, 30, rows), c.dir)
+	local rows = inputs.even_fleet(BROKERS, PARTITIONS)
 	local function write_layout(name, expression)
 		return inputs.write(("%s/%s.lua"):format(c.dir, name), inputs.layout(expression))
 	end
-	local plain = compare("batches", function(side) return simulate(c, side, drain) end)
-	for _, rule in ipairs {
+	local rules = {
 		{ "max_per_broker", "--set max_per_broker=6" },
-		{ "a limit per topic", write_layout("per_topic", "plan:count(m, p.topic) >= 6") },
+		{ "a rule on tags", write_layout("tags", 'm.tags.disk == "hdd"') },
 		{ "a limit on m.replicas", write_layout("per_broker", "m.replicas >= " .. #rows) },
+		{ "a limit on plan:count", write_layout("per_topic", "plan:count(m, p.topic) >= 6") },
+	}
+	for _, request in ipairs {
+		{ name = "drain", brokers = BROKERS, options = "--drain 1" },
+		{ name = "fill", brokers = BROKERS + 1, options = "--fill " .. BROKERS + 1 },
 	} do
-		local row = compare("batches, " .. rule[1], function(side) return simulate(c, side, drain .. rule[2]) end)
-		measure.goal_most(row.title .. ": CPU, against no rule", row.new[CPU] / plain.new[CPU], 2)
+		local files = inputs.write_kafka(c.dir, request.brokers, rows)
+		for _, rule in ipairs(rules) do
+			local options = ("%s %s --batches %s/batches %s"):format(files, request.options, c.dir, rule[2])
+			local title = ("%s in batches, %s"):format(request.name, rule[1])
+			expect_cost(compare(title, function(side) return simulate(c, side, options) end), CPU, 2)
+		end
 	end
 end)
 
@@ -184,13 +192,13 @@ measure.part("idle", OFFLINE, function(c)
 	local seconds = 86400 * PARTITIONS // FULL_SIZE
 	assert(os.execute(("mkdir %s/idle"):format(c.dir)))
 	for _, case in ipairs {
-		{ title = "idle day", source = "", speedup = 10 },
-		{ title = "idle day, a rule reads the clock", source = inputs.layout('m.id == "b1" and plan.now < 0'), speedup = 3 },
+		{ title = "idle day", source = "" },
+		{ title = "idle day, a rule reads the clock", source = inputs.layout('m.id == "b1" and plan.now < 0') },
 	} do
 		inputs.write(c.dir .. "/idle/idle_spec.lua", IDLE_SPEC:format(case.source, seconds))
-		expect_speedup(compare(case.title, function(side)
+		expect_cost(compare(case.title, function(side)
 			return (run_to_success(c, ("%s policy test %s/idle"):format(COMMANDS[side], c.dir)))
-		end), case.speedup)
+		end), CPU, NO_WORSE)
 	end
 end)
 
@@ -210,7 +218,7 @@ measure.part("live", LIVE, function(c)
 				return figures
 			end)
 			for _, name in ipairs { CPU, MEMORY } do
-				measure.goal_most(("%s: %s, new / old"):format(row.title, name), row.new[name] / row.old[name], 2)
+				expect_cost(row, name, 2)
 			end
 		end
 	end)

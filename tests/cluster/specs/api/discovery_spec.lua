@@ -194,6 +194,7 @@ describe("haproxy-config", function()
 		function(c)
 			local sh, command = shell(c), "$OLDPWD/contrib/workers/haproxy-config "
 			sh:ok(command .. ":9000 2 a:8100 '[::1]:8200'", "backend shard-1\n  server w1 a:8101\n  server w2 [::1]:8201\n")
+			assert.matches("max%-spread%-checks 1ms\n.*retries 7\n", sh:ok(command .. ":9000 1 a:1 b:1 c:1 d:1 e:1"))
 			for _, arguments in ipairs { ":9000 2", ":9000 0 a:1", ":9000 two a:1", ":9000 2 8100", ":9000 2 a:b", "a 2 a:1" } do
 				assert.matches("^usage: [^\n]*\n$", sh:exits(2, command .. arguments))
 			end

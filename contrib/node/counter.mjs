@@ -22,13 +22,13 @@ async function serve(shard, signal) {
   const counts = new Map();
   const server = createServer((request, response) => {
     const key = new URLSearchParams(request.url?.match(/\?.*/)?.[0]).get("key");
-    if (key === null) {
+    if (!shard.isActive()) {
+      response.writeHead(503).end("the shard is stopping\n");
+    } else if (key === null) {
       response.writeHead(400).end("the parameter key is missing\n");
     } else if (!shard.owns(key)) {
       // After the topic has grown, a proxy or a client can still use the old number of shards.
       response.writeHead(421).end("the key belongs to another shard\n");
-    } else if (!shard.isActive()) {
-      response.writeHead(503).end("the shard is stopping\n");
     } else {
       // A service with a database would send shard.token with this write.
       const count = (counts.get(key) ?? 0) + 1;
@@ -39,13 +39,15 @@ async function serve(shard, signal) {
 
   const port = Number(firstPort) + shard.number;
   await once(server.listen(port, host), "listening");
-  shard.running(port);
-  if (!signal.aborted) await once(signal, "abort");
-
-  // The handler never waits, so no request is half done. An open connection would keep a proxy at the old worker.
-  server.close();
-  server.closeAllConnections();
-  await once(server, "close");
+  try {
+    shard.running(port);
+    if (!signal.aborted) await once(signal, "abort");
+  } finally {
+    // The handler never waits, so no request is half done. An open connection would keep a proxy at the old worker.
+    server.close();
+    server.closeAllConnections();
+    await once(server, "close");
+  }
 }
 
 await new Worker(topic, serve, { addr: `${host}:${firstPort}`, reportsRunning: true }).run();

@@ -1042,14 +1042,31 @@ const SLOW_STOP_MS = 30_000; // Work that takes longer to stop is logged.
 const ITEMS_MAX = 4096; // in each list of a heartbeat
 const REASON_MAX = 200; // bytes
 const NAME_MAX = 50;
+const REPEATED_SIGNAL_MS = 1000; // A wrapper such as npm forwards a Ctrl-C that the process has also received itself.
 const SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP"];
 
+const CLOCK_JUMP_MS = 100; // A smaller difference between two clocks is noise.
+
+// How far the date and the uptime were ahead of performance.now() when they were last read.
+let dateLeadMs = Date.now() - performance.now();
+let uptimeLeadMs = os.uptime() * 1000 - performance.now();
+let suspendedMs = 0;
+
 /**
- * The clock of leases, in milliseconds. On Linux, the uptime is CLOCK_BOOTTIME. Unlike performance.now() and timers,
- * it advances while the machine is suspended.
+ * The clock of leases, in milliseconds. performance.now() stands still while the machine is suspended, so this adds
+ * the time by which both the date and the uptime have jumped. Neither is enough: the date can be set, and the uptime
+ * changes its source when the process has no free file descriptor.
  */
 function now() {
-  return os.uptime() * 1000;
+  const lead = Date.now() - performance.now();
+  const dateJumpMs = lead - dateLeadMs;
+  dateLeadMs = lead;
+  if (dateJumpMs > CLOCK_JUMP_MS) {
+    const uptimeJumpMs = os.uptime() * 1000 - performance.now() - uptimeLeadMs;
+    uptimeLeadMs += uptimeJumpMs;
+    suspendedMs += Math.max(0, Math.min(dateJumpMs, uptimeJumpMs));
+  }
+  return performance.now() + suspendedMs;
 }
 
 /**
@@ -1302,7 +1319,8 @@ class Shards {
     if (run) { // rule 3
       run.checkLease(time);
       if (time >= run.warnAt) {
-        this.#log(`${slot.name}: the work has not returned although its signal has aborted; the shard waits for it`);
+        this.#log(`${slot.name}: the work has not returned although its signal has aborted; the shard waits for it, ` +
+          "or until this process is killed");
         run.warnAt = Infinity;
       }
       return;
@@ -1476,12 +1494,23 @@ export class Worker {
   /**
    * Serves shards until `stop` is called, and then hands them over. Throws a VeenaError if veena refuses the first
    * registration. Every later failure is logged and retried.
-   * @param {{handleSignals?: boolean}} [options] By default, SIGTERM, SIGINT and SIGHUP call `stop`.
+   * @param {{handleSignals?: boolean}} [options] By default, SIGTERM, SIGINT and SIGHUP call `stop`, and a later
+   *   one ends the process, whose shards then wait for its lease to end.
    */
   async run({ handleSignals = true } = {}) {
     if (this.#hasStarted) throw new Error("a worker can run only once");
     this.#hasStarted = true;
-    const stop = () => this.stop();
+    let signalledAt = Infinity;
+    const stop = () => {
+      if (now() > signalledAt + REPEATED_SIGNAL_MS) {
+        this.#log("exiting without a handover, after a second signal");
+        process.exit(1);
+      } else if (signalledAt === Infinity) {
+        this.#log("handing the shards over; a second signal ends the process at once");
+        signalledAt = now();
+        this.stop();
+      }
+    };
     const signals = handleSignals ? SIGNALS : [];
     for (const name of signals) process.on(name, stop);
     const ticker = setInterval(() => this.#shards.advance(), TICK_MS);

@@ -135,6 +135,26 @@ await new Worker("jobs", async (shard, signal) => {
 		wait_for(successor.out, "jobs/0: running")
 	end)
 
+	harness.case("exits after a second signal, although its work never returns", OPTIONS, function(c)
+		workers.set_up(c, 3, { partitions = 1 })
+		local w = start(c, [[
+await new Worker("jobs", async (shard, signal) => {
+  console.log("started");
+  await once(signal, "abort");
+  await setTimeout(1100);
+  console.log("stuck");
+  await until(() => false);
+}).run();
+]])
+		wait_for(w.out, "started")
+		proc.kill(w.pid, proc.SIGTERM)
+		wait_for(w.out, "stuck")
+		proc.kill(w.pid, proc.SIGTERM)
+		local status, output = w.wait()
+		assert.equal(1, status)
+		assert.matches("exiting without a handover", output)
+	end)
+
 	harness.case("knows at once that a blocked event loop has cost its lease", OPTIONS, function(c)
 		workers.set_up(c, 3, { partitions = 1 })
 		finish(start(c, [[
@@ -152,6 +172,33 @@ await worker.run();
 assert.deepEqual(seen, [true, false, false, true, 0]);
 ]]))
 	end)
+
+	harness.case("counts a suspension against its lease, but not a jump of only the date or the uptime", OPTIONS,
+		function(c)
+			workers.set_up(c, 20, { partitions = 1 })
+			finish(start(c, [[
+import os from "node:os";
+
+function advance(clock, name, amount) {
+  const read = clock[name];
+  clock[name] = () => read() + amount;
+}
+
+const seen = [];
+const worker = new Worker("jobs", async (shard) => {
+  advance(Date, "now", 60_000);
+  seen.push(shard.isActive());
+  advance(os, "uptime", 60);
+  seen.push(shard.isActive());
+  advance(Date, "now", 60_000);
+  advance(os, "uptime", 60);
+  seen.push(shard.isActive());
+  worker.stop();
+});
+await worker.run();
+assert.deepEqual(seen, [true, true, false]);
+]]))
+		end)
 
 	harness.case("works on without a server only under write_without_lease", OPTIONS, function(c)
 		local n = workers.set_up(c, 3, { partitions = 1 })

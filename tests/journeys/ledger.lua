@@ -30,10 +30,24 @@ function Ledger:stream(client, shard, time)
 	return self.streams[name]
 end
 
+-- A growth gives most keys another shard, so no shard of the old count may work beside one of the new.
+function Ledger:check_shard_count(stream, time, token, count)
+	local jobs = self.jobs
+	if count > jobs.count then
+		jobs.count, jobs.old_token = count, jobs.highest_token
+	end
+	if count < jobs.count then
+		table.insert(self.problems, ("%s still ran as one of %d at %.2f"):format(stream.shard, count, time))
+	elseif token <= jobs.old_token then
+		table.insert(self.problems, ("%s had a token from before the growth at %.2f"):format(stream.shard, time))
+	end
+	jobs.highest_token = math.max(jobs.highest_token, token)
+end
+
 function Ledger:add_success(stream, time, detail)
 	table.insert(self.pauses, { stream = stream, from = stream.last_ok, to = time })
 	stream.last_ok, stream.last_error = time, nil
-	local key, value = detail:match("^(%S+) (%S+)$")
+	local key, value, count = detail:match("^(%S+) (%S+) ?(%d*)$")
 	if STORES_DATA[stream.client] then
 		table.insert(stream.writes, { key = key, value = value, time = time })
 	elseif stream.client == "jobs" then
@@ -42,6 +56,7 @@ function Ledger:add_success(stream, time, detail)
 			table.insert(self.problems, ("%s had two owners at %.2f"):format(stream.shard, time))
 		end
 		stream.token, stream.release = math.max(token, stream.token), value
+		self:check_shard_count(stream, time, token, tonumber(count))
 	end
 end
 
@@ -172,7 +187,7 @@ function Ledger:audit(stream, stored, time)
 end
 
 function Ledger.new()
-	local ledger = setmetatable({ streams = {} }, Ledger)
+	local ledger = setmetatable({ streams = {}, jobs = { count = 0, old_token = 0, highest_token = 0 } }, Ledger)
 	ledger:begin_step()
 	return ledger
 end

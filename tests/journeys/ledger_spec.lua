@@ -82,7 +82,14 @@ describe("the journeys' ledger", function()
 	end)
 
 	it("finds work under an outdated fencing token", function()
-		local ledger = ledger_of { "1 jobs jobs/0 ok 7 1", "2 jobs jobs/0 ok 8 1", "3 jobs jobs/0 ok 7 1" }
+		local ledger = ledger_of { "1 jobs jobs/0 ok 7 1 2", "2 jobs jobs/0 ok 8 1 2", "3 jobs jobs/0 ok 7 1 2" }
 		assert.same({ "jobs/0 had two owners at 3.00" }, ledger.problems)
+	end)
+
+	it("finds a shard that outlives a growth, or keeps its token", function()
+		local ledger = ledger_of { "1 jobs jobs/0 ok 7 1 2", "2 jobs jobs/2 ok 9 1 3", "3 jobs jobs/1 ok 6 1 2",
+			"4 jobs jobs/0 ok 7 1 3", "5 jobs jobs/1 ok 8 1 3" }
+		assert.same({ "jobs/1 still ran as one of 2 at 3.00", "jobs/0 had a token from before the growth at 4.00" },
+			ledger.problems)
 	end)
 end)

@@ -118,6 +118,15 @@ step("limited-drain", {}, function()
 	run("veena --yes settings set max_copy_rate=0")
 end)
 
+-- The ledger checks that the old shards have ended before the first new one works.
+step("add-shards", {}, function()
+	follow(WORKERS, "Add shards", { replace = { ["--partitions 12"] = "--partitions 20" } })
+	clients.expect("jobs", "jobs", 16, 19)
+	await("all shards run", "test $(veena assignments jobs --no-headers | wc -l) = 20 && veena health")
+	clients.await_progress()
+	assert(clients.ledger.jobs.count == 20, "the shards did not get the new count")
+end)
+
 step("rebalance-rule", {}, (require "journeys.growth"))
 
 -- The rest outlasts a lease, so that a member which still used its old token would stop working.

@@ -101,6 +101,8 @@ describe("the command", function()
 		sh:exits(1, "veena --user ann topics", "no password was given")
 		sh:exits(2, "VEENA_CONTEXT=prd veena topics", 'no context "prd"')
 		sh:exits(1, "echo n | " .. on_terminal("veena topics rm t"), '[admin@prod] delete topic "t"')
+		sh:ok("veena --context prod --style terminal --yes members cordon n1", "`veena --context prod members uncordon n1`")
+		sh:ok("veena --context prod --yes members uncordon n1")
 		sh:ok("echo quit | " .. on_terminal("veena"), "admin@prod> ")
 		sh:ok("veena remotes create eu --url $N1/eu --username u --remote-password-file secret -o json", '/eu"')
 		sh:exits(1, [[printf 'topics -q\ncontexts use guest\ntopics\n' | veena repl]],

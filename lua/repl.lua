@@ -107,10 +107,10 @@ local function run_statements(session, statements)
       code = handle_failure(problem)
     end
     values.end_statement()
-    local notes = slips.list_hidden(session)
-    notes[#notes + 1] = chunk and slips.find_comparison(text)
-    for _, note in ipairs(notes) do
-      terminal.complain("note: " .. note)
+    for _, notes in ipairs{ slips.list_hidden(session), slips.list_surprises(code ~= 0) } do
+      for _, note in ipairs(notes) do
+        terminal.complain("note: " .. note)
+      end
     end
     if code ~= 0 and (edit.drop_aside() .. table.concat(statements, "", i + 1)):find("%S") then
       terminal.complain("the rest of the block was not run")

@@ -40,7 +40,10 @@ function selector.extract(query, name)
     table.insert(terms, { key = "site", value = query.site })
     query.site = nil
   end
-  if name == "tag" and query.state then
+  if name == "tag" and (query.state == "alive" or query.state == "dead") then -- as `veena status` counts them
+    table.insert(terms, { key = "status", value = query.state })
+    query.state = nil
+  elseif name == "tag" and query.state then
     table.insert(terms, { field = "condition", key = "state", value = query.state })
     query.state = nil
   end

@@ -200,7 +200,7 @@ local function is_stored(t)
   return not t.stateless
 end
 
----Only Narad's brokers use some fields of a topic, so those are shown only if somebody has changed them.
+---Only Narad's brokers use some fields of a topic, so those are shown only if they differ from the default.
 ---@type fun(name: string, field: string, default: any, format: function?): veena.Column
 local function if_changed(name, field, default, format)
   return renamed(name, field, function(value) return value ~= default and (format or tostring)(value) or nil end)

@@ -54,11 +54,11 @@ end
 
 -- An expression's value is printed, so the text is tried as one first. The results are those of input.compile.
 local function compile_lua(session, text)
-  local expression, expression_problem = session.load("return " .. text)
+  local expression, expression_problem = session.load("return " .. text, session.is_at_prompt)
   if expression then
     return expression
   end
-  local chunk, problem = session.load(text)
+  local chunk, problem = session.load(text, session.is_at_prompt)
   return chunk, problem, not chunk and (is_at_end(problem) or is_at_end(expression_problem))
 end
 

@@ -89,15 +89,16 @@ end
 -- Like `load`, with the earlier locals in scope.
 ---@param text string
 ---@param env table
+---@param probe_calls? table for a text with probes
 ---@return function? chunk
 ---@return string? problem
-function locals:load(text, env)
+function locals:load(text, env, probe_calls)
   local plain, problem = load(text, "=input", "t", env)
-  if not plain or not next(self.getters) and not text:find("local", 1, true) then
+  if not plain or not (probe_calls or next(self.getters) or text:find("local", 1, true)) then
     return plain, problem
   end
   local list = require("veena.repl.tokens").scan(text)
-  local names, is_listed = { KEEP }, {}
+  local names, is_listed = { KEEP, require("veena.repl.probes").VARIABLE }, {}
   for _, token in ipairs(list) do
     if self.getters[token.text] and not is_listed[token.text] then
       is_listed[token.text] = true
@@ -110,7 +111,7 @@ function locals:load(text, env)
   if not outer then
     return nil, too_many
   end
-  local chunk = outer(function(name, getter) self:keep(name, getter) end)
+  local chunk = outer(function(name, getter) self:keep(name, getter) end, probe_calls)
   for i = 1, debug.getinfo(chunk, "u").nups do
     local getter = self.getters[debug.getupvalue(chunk, i)]
     if getter then

@@ -72,11 +72,17 @@ function sessions.new(global)
 
   -- Compiles Lua with the session's globals and locals.
   ---@param text string
+  ---@param has_probes? boolean see probes.lua
   ---@return function? chunk
   ---@return string? problem
-  function session.load(text)
+  function session.load(text, has_probes)
     records.note_own_fields(text, session.is_at_prompt)
-    return session.locals:load(text, session.env)
+    local chunk, problem = session.locals:load(text, session.env)
+    if chunk and has_probes then
+      local probed, calls = require("veena.repl.probes").insert(text)
+      return session.locals:load(probed, session.env, calls) or chunk
+    end
+    return chunk, problem
   end
 
   ---@param name string

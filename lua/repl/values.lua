@@ -6,6 +6,7 @@
 local json = require "veena.json"
 local output = require "veena.output"
 local records = require "veena.repl.records"
+local rows = require "veena.repl.rows"
 local terminal = require "veena.terminal"
 local verbs = require "veena.verbs"
 
@@ -29,6 +30,13 @@ end
 ---@param printer function?
 function values.set_printer(value, printer)
   printers[value] = printer or print_nothing
+end
+
+---Returns true for what a command has returned, and for its rows.
+---@param value any
+---@return boolean
+function values.is_result(value)
+  return type(value) == "table" and (printers[value] ~= nil or records.is_wrapper(value) or rows.name_of(value) ~= nil)
 end
 
 -- After its own statement, the result of a change prints like any other value.

@@ -3,6 +3,7 @@
 local completer = require "veena.repl.completer"
 local input = require "veena.repl.input"
 local locals = require "veena.repl.locals"
+local probes = require "veena.repl.probes"
 local repl = require "veena.repl"
 local stray_options = require "veena.repl.stray_options"
 local verbs = require "veena.verbs"
@@ -36,6 +37,29 @@ end
 local kept, env = locals.new(), { error = error }
 assert(not pcall(kept:load("local preview = true error('later')", env)) and kept:load("return preview", env)())
 
+-- Probes change no result, and no order of evaluation.
+local OPERANDS = { "t.n", "t.inner.n", "t['inner'].n", "t.none", "step().n", "t:get().n", "t.s:upper()", "#t.s", "-t.n",
+	"not t.none", "(t).n", "1", "'a'", "true", "nil", "select('#', t.two())", "select('#', t.n, t.none)", "t\n.n --[[.]]",
+	"t[t.key].n", "get{ t.n }.n", "(function() t.inner.n = t.n return t.n end)()", "ipairs(t.two())" }
+local OPERATORS = { " == ", " ~= ", " and ", " or ", " + ", " .. ", ", " }
+local function evaluate(text, calls)
+	local t = { n = 1, s = "a", key = "inner", inner = { n = 2 }, two = function() return {}, 2 end }
+	function t.get() return t end
+	local function step()
+		t.n = t.n + 1
+		return t
+	end
+	local globals = { t = t, step = step, get = t.get, select = select }
+	function globals.ipairs(...) return select("#", ...) end
+	local results = table.pack(pcall(assert(locals.new():load(text, globals, calls))))
+	for i = 1, results.n do results[i] = tostring(results[i]) end
+	return results[1] == "true" and table.concat(results, " ") or "failed"
+end
+for _ = 1, 2000 do
+	local text = "return " .. pick(OPERANDS, 4, "\0"):gsub("\0", function() return (pick(OPERATORS, 1, "")) end)
+	assert(evaluate(text) == evaluate(probes.insert(text)), text)
+end
+
 -- No text crashes a reader.
 local PIECES = { " ", "\n", "\t", "(", ")", "{", "}", "[", "]", "[[", "]]", "[=[", '"', "'", "\\", "--", "-", ".", ":",
 	",", "=", "#", ";", "1", "0x1p", "local ", "function ", "end ", "do ", "x", "dry_run", "dry-run", "topics", "alter",
@@ -44,6 +68,7 @@ for _ = 1, 3000 do
 	local text = pick(PIECES, 8, "")
 	local ok, problem = pcall(function()
 		stray_options(text, session)
+		probes.insert(text)
 		input.split(session, text)
 		input.check_next_line(session, "topics delete t", text)
 		completer.complete(session, text)

@@ -40,9 +40,44 @@ describe("the REPL", function()
 			assert.matches("^round robin", s:run('why("orders/0").why'))
 			assert.equal("true", s:run('why("orders")[1].blocked_by == nil'))
 			assert.equal("n1\nn1", s:run("status().node, stats()[1].member"))
-			assert.matches("note: a partition's field `state` is never \"offline\"",
+			assert.matches("note: a partition's field `state` is \"placed\" here.*which is \"online\"",
 				s:run('assignments()[1].state == "offline"'))
-			assert.equal("false", s:run('assignments()[1].condition.state == "offline"'))
+			assert.equal("true", s:run('assignments()[1].condition.state == "online"'))
+		end)
+	end)
+
+	harness.case("notes a field without a value, a comparison that never holds, and a change of a copy", ONE, function(c)
+		shell(c):ok("veena topics create orders")
+		Fleet.build(c):add_broker("b1", { tags = { rack = "a", gen = "2" } })
+		with_screen(c, 400, 40, function(s)
+			local function select_members(condition)
+				return s:run(("for _, m in ipairs(members()) do if %s then io.write() end end"):format(condition))
+			end
+			for condition, note in pairs {
+				["not m.alive"] = "`m.alive` was always nil; `m` has the fields .*, state, status",
+				['m.rack ~= "a"'] = "`m.rack` was always nil",
+				["(m.leeders or 0) > 1"] = "`m.leeders` was always nil",
+				['m.state == "dead"'] = '`m.state` was never "dead"; it was "up"$',
+				['m.placeable == "yes"'] = 'was never "yes"; it is a boolean',
+				["m.tags and m.tags.gen == 2"] = '`m.tags.gen` was never 2; it is a string, such as "2"$',
+				['m == "b1"'] = '`m` was never "b1"; it is a table that has the fields ',
+				["#m.site > 1"] = "`m.site` was nil when the statement failed$",
+			} do
+				assert.matches(note, select_members(condition))
+			end
+			for _, condition in ipairs { 'm.state ~= "up"', 'm.site == "a"', "m.leaders == 77", "m.fault == nil",
+				'"x" .. m.id == "xb1"', 'm.id == "b" .. 1', "m.id:find'b'" } do
+				assert.equal("", select_members(condition), condition)
+			end
+			assert.equal("", s:run("sum = {} sum.all = (sum.all or 0) + 1 sum.a, sum.b = 1, 2"))
+			assert.matches("it is a table that has the fields .*max_moves", s:run('settings.get"max_moves" == 4'))
+			assert.matches("`settings` is a function", s:run("settings.max_moves"))
+			assert.matches('`members{ site = "z" }` has no rows', s:run('for _ in ipairs(members{ site = "z" }) do end'))
+			s:run('t = topic"orders"')
+			for _, target in ipairs { "settings.max_moves", "t.retention_ms", 'topic"orders".replicas', "members()[1].id" } do
+				assert.matches("changes only the REPL's copy", s:run(target .. " = 2"))
+			end
+			assert.equal("2\n0", s:run('#members{ state = "alive" }, #members{ state = "dead" }'))
 		end)
 	end)
 
@@ -51,7 +86,7 @@ describe("the REPL", function()
 		sh:ok("veena topics create kept --retention-ms forever")
 		with_screen(c, 120, 40, function(s)
 			assert.equal("false\n0", s:run('topic("kept").retention < 3600000, topic("kept").retention_ms'))
-			assert.matches("note: the field `retention` is never \"7d\"", s:run('topic("kept").retention == "7d"'))
+			assert.matches("was never \"7d\"; it is a number of milliseconds", s:run('topic("kept").retention == "7d"'))
 			assert.equal("number\nnumber", s:run("type(servers()[1].contact), type(status().up)"))
 			assert.matches("^%d+%-%d+ %d+:%d+:%d+$", s:run("log()[1].time"))
 			assert.matches("0%.1$", s:run('policy.set("rebalance").tolerance'))

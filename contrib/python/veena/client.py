@@ -4,6 +4,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import contextvars
+import copy
 import functools
 import http.client
 import json
@@ -163,6 +164,11 @@ class Client:
             parsed = urls  # The caller may change it later.
         self._servers = self._servers.with_urls(parsed)
         vars(self).pop(URLS_IN_PICKLE, None)
+
+    def __copy__(self) -> Client:
+        """Does what copy.copy does without this method, which exists because a subclass of 0.7.0 may call it."""
+        other: Client = copy._reconstruct(self, None, *self.__reduce_ex__(4))  # type: ignore[attr-defined]
+        return other
 
     def count_addresses(self) -> int:
         """Returns how many requests it takes to try every configured address."""

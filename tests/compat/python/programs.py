@@ -344,6 +344,18 @@ def fails_over_through_copies():
         assert [bool(succeeds(copy.copy(client))) for _ in range(3)] == [False, True, True]
 
 
+@written_for("0.7.0")
+def extends_the_copy_in_a_subclass():
+    class Counted(veena.Client):
+        def __copy__(self):
+            other = super().__copy__()
+            other.is_copy = True
+            return other
+
+    other = copy.copy(Counted(URL))
+    assert other.is_copy and status_of(other, timeout=30)
+
+
 @written_for("0.6.0", broken_in=("0.7.0",))
 def records_assignments_in_a_subclass():
     class Recording(veena.Client):

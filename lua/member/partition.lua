@@ -52,13 +52,19 @@ local partition = {}
 local Partition = {}
 Partition.__index = Partition
 
+-- Only a driver that paces its copies gets these methods. An older one may keep its own values under their names.
+local PacedPartition = setmetatable({ copy_rate = pacer.rate, copy_quota = pacer.quota, received = pacer.received },
+  Partition)
+PacedPartition.__index = PacedPartition
+
 ---@param node member.Node
 ---@param key string
 ---@param a table its assignment
 ---@return member.Partition
 function partition.new(node, key, a)
+  local class = node.driver.copy_rate == true and PacedPartition or Partition
   return setmetatable({ key = key, topic = a.topic, topic_id = a.topic_id, partition = a.partition, node = node,
-    action = "serve " .. key, latest = {}, trouble = {}, due = math.huge }, Partition)
+    action = "serve " .. key, latest = {}, trouble = {}, due = math.huge }, class)
 end
 
 local function role_of(p, a)
@@ -187,9 +193,6 @@ Partition.note_write = replicas.note_write
 Partition.release = replicas.release
 Partition.disconnected = accusations.disconnected
 Partition.freeze = moves.freeze
-Partition.copy_rate = pacer.rate
-Partition.copy_quota = pacer.quota
-Partition.received = pacer.received
 Partition.fail = faults.fail
 Partition.report_damage = damage.report
 Partition.accuse = faults.accuse

@@ -223,8 +223,14 @@ function replay.fixture(c, call)
   for _, difference in ipairs(replayed and agreement.list_differences(translation.real, replayed) or {}) do
     warn("the replay disagrees with what really happened in " .. report.describe_disagreement(difference))
   end
-  local limits = fixture.choose_limits(simulate.try(run, "replaying the folder's policies", policies, incident))
-  if not next(policies) then
+  local has_run, outcome = pcall(simulate.try, run, "replaying the folder's policies", policies, incident)
+  if not (has_run or outcome.message) then
+    error(outcome, 0)
+  end
+  local limits = has_run and fixture.choose_limits(outcome) or replayed and fixture.choose_limits(replayed) or {}
+  if not has_run then
+    warn("the folder's policies fail in the replay, so write the spec again once they are fixed: " .. outcome.message)
+  elseif not next(policies) then
     warn(("%s has no policy, so the spec tests no fix; put the fix there, and write the spec again"):format(dir))
   elseif passes_after_revert(policies, incident, limits) then
     warn("a revert to the incident's policies would pass this spec too, because the folder's are not clearly better")

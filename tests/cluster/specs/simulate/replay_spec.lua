@@ -82,6 +82,8 @@ describe("a replay", function()
 			assert.is_nil(spec:find(secret, 1, true))
 		end
 		sh:ok("veena policy test fixture", "2 successes")
+		sh:ok([[mkdir faulty && echo 'return { plan = function() error("unfinished") end }' >faulty/rebalance.lua]])
+		sh:ok("veena policy fixture --since 12h faulty && ls faulty/incident_*_spec.lua", "policies fail in the replay")
 
 		node:get("/v1/replay", 403, harness.as("carol:carols-password"))
 		sh:exits(1, "veena simulate --since 12h --until 11h", "the oldest time that this node can replay")

@@ -178,6 +178,22 @@ local function read_overrides(words)
   return by_kind
 end
 
+---The setting max_copy_rate is newer than --set, so the name goes to a rebalance policy that has such a parameter.
+---@param by_kind table<string, table<string, string>> as read_overrides returns it; changed in place
+---@param rebalance? veena.PolicyText
+local function prefer_own_copy_rate(by_kind, rebalance)
+  local rate = by_kind.settings and by_kind.settings.max_copy_rate
+  if not (rate and rebalance and rebalance.source) then
+    return
+  end
+  local text = { source = rebalance.source, name = rebalance.name, lib = rebalance.lib, engine = rebalance.engine }
+  if spec.params(try(spec.policy, text)).max_copy_rate ~= nil then
+    by_kind.settings.max_copy_rate = nil
+    by_kind.rebalance = by_kind.rebalance or {}
+    by_kind.rebalance.max_copy_rate = rate
+  end
+end
+
 local function read_value(name, text, default)
   if type(default) ~= "string" and json.decode(text) ~= nil then
     return spec.json(text)
@@ -367,6 +383,7 @@ local function load_candidate(fleet, request)
   for kind, text in pairs(request.single_files) do
     folder.inherit_modules(text, fleet.policies[kind])
   end
+  prefer_own_copy_rate(request.overrides, request.candidates.rebalance or fleet.policies.rebalance)
   for _, kind in ipairs(KINDS) do
     if is_empty or request.candidates[kind] or request.overrides[kind] then
       local policy, settings = try(load_policy, cluster, kind, fleet.policies[kind], request.candidates[kind],
@@ -437,6 +454,7 @@ local function simulate(c, call)
   for kind, text in pairs(single_files) do
     folder.inherit_modules(text, fleet.policies[kind])
   end
+  prefer_own_copy_rate(texts, candidates.rebalance or fleet.policies.rebalance)
   local scenario = { add = o.add, tags = tags, drain = o.drain, fail = o.fail, wait_s = o.wait, passes = o.passes,
     brokers = brokers, mute = o.mute, run_s = o["for"], slow = o.slow, crash = o.crash, stop = o.stop,
     restart = o.restart, down_s = o.downtime, labels = labels, topic_labels = topic_labels }

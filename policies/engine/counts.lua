@@ -26,10 +26,10 @@ local THIN = 8       -- slices from which a search of one is worth trying before
 ---because each topic is rounded by itself.
 ---@type fun(from: engine.Member, held: integer, to: engine.Member, to_held: integer): boolean
 local function suits_disks(from, held, to, to_held)
-  if from.effective_weight == to.effective_weight then
+  if from.engine_weight == to.engine_weight then
     return true
   end
-  return (to_held + 1) / to.effective_weight <= (held - 1) / from.effective_weight
+  return (to_held + 1) / to.engine_weight <= (held - 1) / from.engine_weight
 end
 
 -- ---- replicas ----

@@ -1,7 +1,7 @@
 --!veena 2
 -- Lets new replicas and leaderships follow the reported disks, where the goal `load` fills those by their size.
 --
--- It sets each member's `effective_weight`. The field `weight` stays 1, because goals read it, and because the goals
+-- It sets each member's `engine_weight`. The field `weight` stays 1, because goals read it, and because the goals
 -- for the counts must not start to copy what they have accepted so far.
 
 local fleet = require "engine.fleet"
@@ -67,7 +67,7 @@ local function weigh_classes(classes, count)
   end
   for i, class in ipairs(classes) do
     for _, m in ipairs(class) do
-      m.effective_weight = weights[i] * count / total
+      m.engine_weight = weights[i] * count / total
     end
   end
 end
@@ -110,11 +110,11 @@ local function guess_weights(classes, unknown, least)
   local most_led = 1.0
   for _, class in ipairs(classes) do
     for _, m in ipairs(class) do
-      most_led = math.max(most_led, m.leads / m.effective_weight)
+      most_led = math.max(most_led, m.leads / m.engine_weight)
     end
   end
   for _, m in ipairs(unknown) do
-    m.effective_weight = math.max(math.max(m.leads, 0.5) / most_led, least)
+    m.engine_weight = math.max(math.max(m.leads, 0.5) / most_led, least)
   end
 end
 
@@ -158,7 +158,7 @@ function disk_weights.guess_missing(weighed)
   if seem_equal and not classes[1] then
     return false
   elseif not is_report_due then -- These members report no disk at all, so they count as small ones.
-    guess_weights(classes, unknown, classes[1][1].effective_weight)
+    guess_weights(classes, unknown, classes[1][1].engine_weight)
     return false
   end
   guess_weights(classes, unknown, seem_equal and 1 or 0)
@@ -204,14 +204,14 @@ function disk_weights.share_topic(targets, partitions, copies)
         table.insert(sites, by_name[name])
       end
       table.insert(by_name[name], m)
-      by_name[name].weight = by_name[name].weight + m.effective_weight
+      by_name[name].weight = by_name[name].weight + m.engine_weight
     end
   end
   local most = partitions * math.ceil(copies / math.max(#sites, 1))
   local site_shares = apportion(sites, function(site) return site.weight end, partitions * copies, most)
   local shares = {}
   for _, site in ipairs(sites) do
-    local in_site = apportion(site, function(m) return m.effective_weight end, site_shares[site], partitions)
+    local in_site = apportion(site, function(m) return m.engine_weight end, site_shares[site], partitions)
     for _, m in ipairs(site) do
       shares[m] = in_site[m]
     end

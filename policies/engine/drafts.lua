@@ -40,7 +40,7 @@ local function fill(p, m)
   if p.load > 0 then
     return (m.load + p.load) / m.size
   end
-  return (m[p.counter] + 1) / m.effective_weight
+  return (m[p.counter] + 1) / m.engine_weight
 end
 
 ---Counting a topic's replicas reads its partitions, so it stops when work is short.
@@ -49,7 +49,7 @@ local function topic_fill(plan, p, m)
   if plan.budget.work <= budget.RESERVE then
     return 0
   end
-  return (model.count(plan, m, p.topic) + 0.5) / m.effective_weight
+  return (model.count(plan, m, p.topic) + 0.5) / m.engine_weight
 end
 
 ---Returns how much the member has, in all and of the partition's topic. The fullest one should give up a replica.
@@ -140,7 +140,7 @@ end
 ---replicas of the topic than `best`, or else `best`. `scores` has the `topic_fill` of those that may be chosen.
 ---@type fun(targets: engine.Member[], scores: number[], best: engine.Member, score: number): engine.Member
 local function avoid_skew(targets, scores, best, score)
-  local most = math.min(score - model.SKEW / best.effective_weight, score / 2)
+  local most = math.min(score - model.SKEW / best.engine_weight, score / 2)
   for i, m in ipairs(targets) do
     if scores[i] and scores[i] <= most then
       return m

@@ -35,7 +35,7 @@ function fleet.set_weights(eligible, weight_of)
   end
   for i, m in ipairs(eligible) do
     m.weight = uneven and raw[i] and raw[i] * count / sum or 1
-    m.effective_weight = m.weight
+    m.engine_weight = m.weight
     m.has_zero_weight = uneven and raw[i] == ZERO_WEIGHT or nil
   end
   return uneven
@@ -120,7 +120,7 @@ function fleet.read(plan, with_status, shortlist)
     m.index = m.index or i
     m.site = site
     m.weight = 1
-    m.effective_weight = 1
+    m.engine_weight = 1
     m.pool = m.tags[pool_tag] or ""
     if m.eligible then
       count = count + 1
@@ -186,7 +186,7 @@ end
 
 -- Searches breadth first for a member that can relieve `from`. `via` records the item that leads to each member.
 local function find_relief(held, from, field, via, share)
-  local queue, level = { from }, from[field] / from.effective_weight * (1 - 1e-12)
+  local queue, level = { from }, from[field] / from.engine_weight * (1 - 1e-12)
   via[from] = true
   for _, member in ipairs(queue) do
     local items = held[member]
@@ -196,8 +196,8 @@ local function find_relief(held, from, field, via, share)
         local other = choices[k]
         if not via[other] then
           via[other], queue[#queue + 1] = items[i], other
-          if (other[field] + 1) / other.effective_weight < level
-            and not (share and held[other] and #held[other] >= share * other.effective_weight) then
+          if (other[field] + 1) / other.engine_weight < level
+            and not (share and held[other] and #held[other] >= share * other.engine_weight) then
             return other
           end
         end
@@ -214,7 +214,7 @@ function fleet.level(items, field, share)
   for i = 1, #items do
     local choices = items[i].choices
     for k = 1, #choices do
-      local level = (choices[k][field] + 1) / choices[k].effective_weight
+      local level = (choices[k][field] + 1) / choices[k].engine_weight
       least = level < least and level or least
     end
   end
@@ -225,12 +225,12 @@ function fleet.level(items, field, share)
       list[#list + 1] = items[i]
     else
       held[m] = { items[i] }
-      if m[field] / m.effective_weight > least then
+      if m[field] / m.engine_weight > least then
         holders[#holders + 1] = m
       end
     end
   end
-  table.sort(holders, function(a, b) return a[field] / a.effective_weight > b[field] / b.effective_weight end)
+  table.sort(holders, function(a, b) return a[field] / a.engine_weight > b[field] / b.engine_weight end)
   for _, from in ipairs(holders) do
     local to = not via[from] and find_relief(held, from, field, via, share)
     while to do
@@ -241,7 +241,7 @@ function fleet.level(items, field, share)
         item.member, to = to, item.member
       end
       via = {}
-      to = from[field] / from.effective_weight > least and find_relief(held, from, field, via, share)
+      to = from[field] / from.engine_weight > least and find_relief(held, from, field, via, share)
     end
   end
 end

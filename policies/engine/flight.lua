@@ -212,7 +212,7 @@ local function rank_removal(plan, p, r)
       rank = rank + 1e9
     end
   end
-  return rank + math.min(m.replicas / m.effective_weight, 1e8)
+  return rank + math.min(m.replicas / m.engine_weight, 1e8)
 end
 
 ---@type fun(plan: engine.Plan, p: engine.Partition)

@@ -40,7 +40,7 @@ local charge = budget.charge
 
 ---@type fun(from: engine.Member, to: engine.Member): boolean
 local function narrows(from, to)
-  return fleet.narrows(from, to, "leads", "effective_weight")
+  return fleet.narrows(from, to, "leads", "engine_weight")
 end
 
 ---@type engine.TransferCheck
@@ -79,7 +79,7 @@ local function find_best_link(plan, state, m, to)
   local best
   for i = 1, #list do
     local from = list[i].leader
-    local level = from.leads / from.effective_weight
+    local level = from.leads / from.engine_weight
     if level > best_level and narrows(from, to) and find_partition(plan, state, list[i], m) then
       best = list[i]
       best_level = level
@@ -164,7 +164,7 @@ local function find_share(plan, pool)
     end
   end
   charge(plan.budget, 20 * #plan.members)
-  return fleet.mean(members, "leads", "effective_weight"), is_restarting
+  return fleet.mean(members, "leads", "engine_weight"), is_restarting
 end
 
 ---Where only moved partitions may change their leader, the leaderships follow the replicas while those still
@@ -187,13 +187,13 @@ local function find_extremes(plan, pool, is_stuck, pace)
   end
   local size = #pool
   local from = pool[1]
-  local most = from.leads / from.effective_weight
+  local most = from.leads / from.engine_weight
   local least = math.huge
   local to
   for i = start, start + size - 1 do
     local m = pool[i % size + 1]
     local leads = m.leads
-    local weight = m.effective_weight
+    local weight = m.engine_weight
     if leads / weight > most then
       from = m
       most = leads / weight
@@ -230,10 +230,10 @@ local function even_out(plan, state, pool)
     local from, to = find_extremes(plan, pool, is_stuck, pace)
     if not to or not narrows(from, to) then
       break
-    elseif is_restarting and (to.leads + 1) / to.effective_weight > share then
+    elseif is_restarting and (to.leads + 1) / to.engine_weight > share then
       outcome.wait(plan, "restarting_member")
       break
-    elseif pace and (to.leads + 1) / to.effective_weight > share then
+    elseif pace and (to.leads + 1) / to.engine_weight > share then
       break
     end
     local chain, seen = find_chain(plan, state, to)

@@ -291,13 +291,13 @@ end
 
 local function leads_less(a, b)
   local x, y = a.led or 0, b.led or 0
-  if a.weight == b.weight and a.effective_weight ~= b.effective_weight then
+  if a.weight == b.weight and a.engine_weight ~= b.engine_weight then
     -- Mixed disks share each topic. By the totals alone, a small one could lead all its replicas of it.
-    x = (x + 1) / a.effective_weight
-    y = (y + 1) / b.effective_weight
+    x = (x + 1) / a.engine_weight
+    y = (y + 1) / b.engine_weight
   end
   if x == y or a.weight ~= b.weight then
-    x, y = (a.leads + 1) / a.effective_weight, (b.leads + 1) / b.effective_weight
+    x, y = (a.leads + 1) / a.engine_weight, (b.leads + 1) / b.engine_weight
   end
   return x < y or x == y and a.index < b.index
 end
@@ -315,7 +315,7 @@ local function substitute(plan, q, p)
     local head = queue[queue.head]
     local peer = head and q.members[queue[queues.last_due(queue, head)] & INDEX]
     if peer and peer.leads < m.leads and (peer.placed or 0) == m.placed - 1 and peer.replicas == m.replicas - 1
-      and peer.effective_weight == m.effective_weight and leads_less(peer, best) then
+      and peer.engine_weight == m.engine_weight and leads_less(peer, best) then
       best, from = peer, m
     end
   end
@@ -370,7 +370,7 @@ local function revise(plan, q, placed)
       for j = 1, #p.members do
         local from = p.members[j]
         is_done = is_done or from.placed >= (to.placed or 0) and from ~= p.member and fleet.narrows(from, to, p.counter)
-          and (not plan.shares or from.effective_weight == to.effective_weight) and try_replacing(plan, q, p, from, to)
+          and (not plan.shares or from.engine_weight == to.engine_weight) and try_replacing(plan, q, p, from, to)
           and (p.choices == p.members or not p.choices or fleet.remove(p.choices, from) or true)
       end
       if is_done or plan.budget.work <= 0 then

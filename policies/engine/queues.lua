@@ -54,7 +54,7 @@ function queues.new_key(plan, targets, total, first)
   local is_weighted = plan.weighted or shares
   for _, m in ipairs(is_weighted and targets or {}) do
     weight = weight + m.weight
-    most = math.max(most, m.has_zero_weight and 0 or (m[counter] + total + 1) / m.effective_weight)
+    most = math.max(most, m.has_zero_weight and 0 or (m[counter] + total + 1) / m.engine_weight)
   end
   local scale = is_weighted and LOAD_MAX / most
   return function(m)
@@ -71,7 +71,7 @@ function queues.new_key(plan, targets, total, first)
         local share = total * m.weight / weight
         round = m.has_zero_weight and ROUND_MAX or round and share > 1 and round // (math.ceil(share) + 1) or round
       end
-      count = math.min(LOAD_MAX, (count + 1) / m.effective_weight * scale) // 1 | 0
+      count = math.min(LOAD_MAX, (count + 1) / m.engine_weight * scale) // 1 | 0
     end
     if round then
       key = key | (round < ROUND_MAX and round or ROUND_MAX) << 50

@@ -72,9 +72,8 @@ function rule_calls.new(plan, set)
   local shown = { cluster = plan.cluster, now = math.floor(plan.now), params = set.params, moves = {},
     transfers = {} }
   local calls = { set = set, shown = shown, members = {}, partition_of = {}, is_earlier = {} }
-  function shown.recent(seconds)
-    return sum_recent(plan.cluster, calls, seconds)
-  end
+  -- A rule of 0.7.0 may keep notes here, after `plan.recent = plan.recent or {}`, so this is an empty table too.
+  shown.recent = setmetatable({}, { __call = function(_, seconds) return sum_recent(plan.cluster, calls, seconds) end })
   return calls
 end
 

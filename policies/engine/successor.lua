@@ -67,7 +67,7 @@ local function is_better_leader(plan, p, m, best)
   if order ~= 0 then
     return order < 0
   end
-  return (m.leads + 1) / m.effective_weight < (best.leads + 1) / best.effective_weight
+  return (m.leads + 1) / m.engine_weight < (best.leads + 1) / best.engine_weight
 end
 
 ---Returns the best successor of a live leader: an eligible member with an in-sync replica, of the oldest

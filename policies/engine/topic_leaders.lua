@@ -34,7 +34,7 @@ local charge = budget.charge
 
 ---@type fun(plan: engine.Plan, state: engine.TopicLeaderSearch, m: engine.Member, topic: string): number
 local function find_share(plan, state, m, topic)
-  return model.topic(plan, topic).partitions * m.effective_weight / state.weight
+  return model.topic(plan, topic).partitions * m.engine_weight / state.weight
 end
 
 ---Returns true if the member is skewed once it leads `added` more partitions of the topic.
@@ -53,8 +53,8 @@ end
 ---Returns a number that is positive if a transfer brings the two members closer together in the topic.
 ---@type fun(plan: engine.Plan, topic: string, from: engine.Member, to: engine.Member): number
 local function find_gain(plan, topic, from, to)
-  local level = model.leads(plan, from, topic) / from.effective_weight
-  return level - (model.leads(plan, to, topic) + 1) / to.effective_weight - ROUNDING
+  local level = model.leads(plan, from, topic) / from.engine_weight
+  return level - (model.leads(plan, to, topic) + 1) / to.engine_weight - ROUNDING
 end
 
 ---Where rules leave a topic to a few members, all of them can be skewed. The worst may then still relieve itself.
@@ -167,7 +167,7 @@ local function hand_over(plan, state, p, to)
   local from = p.leader
   local reason = ("%s leads %d of %s, %s only %d"):format(from.id, model.leads(plan, from, p.topic), p.topic, to.id,
     model.leads(plan, to, p.topic))
-  if (to.leads + 1) / to.effective_weight <= from.leads / from.effective_weight then
+  if (to.leads + 1) / to.engine_weight <= from.leads / from.engine_weight then
     changes.transfer(plan, p, to, reason)
     return true
   end
@@ -221,7 +221,7 @@ local function spread_in_slice(plan, pool)
   for _, m in ipairs(pool) do
     if not (m.standby or m.demoted) then
       state.takes_part[m] = true
-      state.weight = state.weight + m.effective_weight
+      state.weight = state.weight + m.engine_weight
     end
   end
   for at in search.rotate(plan, plan.survey.skewed_leaders) do

@@ -29,7 +29,7 @@
 ---@field lacks_site? boolean most members have a site, so this one may be in any of them
 ---@field pool string
 ---@field weight number its relative capacity, 1 on average
----@field effective_weight number what its new replicas and its leaderships follow: `weight`, or see disk_weights.lua
+---@field engine_weight number what its new replicas and its leaderships follow: `weight`, or see disk_weights.lua
 ---@field has_zero_weight? boolean
 ---@field responsive boolean it has sent a recent heartbeat
 ---@field standby? boolean a goal has left it out of the balance of leaders

@@ -39,9 +39,15 @@ static uint64_t size_scale(struct str word)
 	return scale;
 }
 
+/* Only the end of a name gives its unit: a policy may have a parameter such as copy_rate_window_s. */
 static bool is_copy_rate(const char *name)
 {
-	return strstr(name, "copy_rate") || strstr(name, "copy-rate");
+	const size_t len = strlen(name);
+	const size_t suffix_len = strlen("copy_rate");
+	if (len < suffix_len)
+		return false;
+	const char *suffix = name + len - suffix_len;
+	return strcmp(suffix, "copy_rate") == 0 || strcmp(suffix, "copy-rate") == 0;
 }
 
 static struct unit unit_of(const char *name)

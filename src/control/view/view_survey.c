@@ -60,7 +60,7 @@ static LUA_JUMPS void read_members(lua_State *L, const struct cluster_view *v, s
 		if (lua_toboolean(L, -1)) {
 			m->weight = push_field(L, row, "weight") == LUA_TNUMBER ? lua_tonumber(L, -1) : 1;
 			m->leader_weight =
-			    push_field(L, row, "effective_weight") == LUA_TNUMBER ? lua_tonumber(L, -1) : m->weight;
+			    push_field(L, row, "engine_weight") == LUA_TNUMBER ? lua_tonumber(L, -1) : m->weight;
 		}
 		lua_settop(L, POOL_NAMES);
 	}

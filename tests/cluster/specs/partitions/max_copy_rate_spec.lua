@@ -42,6 +42,17 @@ describe("max_copy_rate", function()
 		assert.is_nil(rate_of(fleet, "b1"))
 	end)
 
+	Fleet.case("leaves a policy its own parameters with such names", description, function(fleet)
+		fleet.sh:write("rebalance.lua", [[--!veena 2
+			local policy = { params = { max_copy_rate = 1, copy_rate_window_s = 1 } }
+			function policy.plan()
+				return {}, ("rate %d in %d s"):format(policy.params.max_copy_rate, policy.params.copy_rate_window_s)
+			end
+			return policy]])
+		fleet.sh:ok("veena policy push --no-check rebalance.lua && veena --yes policy set rebalance copy_rate_window_s=5m")
+		fleet.sh:ok("veena simulate --json --set max_copy_rate=6000", "rate 6000 in 300 s")
+	end)
+
 	Fleet.case("gives way to a rule, unless that fails or is paused", description, function(fleet)
 		fleet.sh:ok("veena settings set max_copy_rate=20MB")
 		push(fleet, RATES)

@@ -7,6 +7,7 @@
  * interval. The wait is shorter than that. */
 #define INTERVAL_DIVISOR 7
 #define WAIT_MAX_MS 500
+#define LATENESS_DIVISOR 20 /* of the lease */
 
 /* A new leader does not know how long the members of its predecessor have been trying to reach one. */
 static bool may_be_near_end_of_lease(struct svc_task *t, const struct fsm_broker *broker,
@@ -29,10 +30,14 @@ static bool is_prompted(struct store_txn *txn, struct str id)
 	return fsm_get_observed(txn, id, &observed) != 0 || observed.prompt != 0;
 }
 
-/* A client that sends its next heartbeat right after the last response would pay the whole wait each time. */
-static bool is_early(struct str id, const struct member_timing *timing)
+/* An early client sends its next heartbeat right after the last response, and would pay the whole wait each time. A
+ * late one may serve several members in turn, whose waits would add up until a short pause ends their leases. */
+static bool is_off_schedule(struct str id, const struct member_timing *timing)
 {
-	return svc_control_since_heartbeat_ms(id) < (int64_t)timing->heartbeat_ms / 2;
+	const int64_t since_ms = svc_control_since_heartbeat_ms(id);
+
+	return since_ms < (int64_t)timing->heartbeat_ms / 2 ||
+	       since_ms > (int64_t)(timing->heartbeat_ms + timing->lease_ms / LATENESS_DIVISOR);
 }
 
 uint32_t svc_heartbeat_wait_ms(struct svc_task *t, struct store_txn *txn, const struct fsm_broker *broker,
@@ -42,7 +47,7 @@ uint32_t svc_heartbeat_wait_ms(struct svc_task *t, struct store_txn *txn, const 
 	const uint64_t wait_ms = (timing->heartbeat_ms + INTERVAL_DIVISOR - 1) / INTERVAL_DIVISOR;
 
 	if (may_be_near_end_of_lease(t, broker, timing) || is_prompted(txn, t->rq.member_id) ||
-	    is_early(t->rq.member_id, timing))
+	    is_off_schedule(t->rq.member_id, timing))
 		return SVC_HEARTBEAT_NO_WAIT;
 	return wait_ms < WAIT_MAX_MS ? (uint32_t)wait_ms : WAIT_MAX_MS;
 }

@@ -48,6 +48,17 @@ static void test_early_heartbeat_does_not_wait(void **state)
 	assert_int_equal(wait_of_heartbeat(1, "{}"), DEFAULT_WAIT_MS);
 }
 
+static void test_late_heartbeat_does_not_wait(void **state)
+{
+	(void)state;
+	start(NEW, NULL);
+	hear("123", 1);
+	hear("23", 2);
+	assert_int_equal(wait_of_heartbeat(1, "{}"), DEFAULT_WAIT_MS);
+	hear("23", 4);
+	assert_int_equal(wait_of_heartbeat(1, "{}"), SVC_HEARTBEAT_NO_WAIT);
+}
+
 static void test_heartbeat_near_the_end_of_its_lease_does_not_wait(void **state)
 {
 	(void)state;
@@ -96,9 +107,9 @@ static void test_repeated_heartbeat_of_a_worker_waits_briefly(void **state)
 	snprintf(body, sizeof(body), "{\"version\":%s,\"shards_digest\":\"%s\"}", version, digest);
 	/* The controller did not know the worker yet when its first heartbeat arrived. */
 	assert_int_equal(wait_of_request(SVC_WORKER_HEARTBEAT, id, session, body), SVC_HEARTBEAT_NO_WAIT);
-	hear("123", 3);
+	hear("123", 1);
 	assert_int_equal(wait_of_request(SVC_WORKER_HEARTBEAT, id, session, body), WORKER_WAIT_MS);
-	hear("123", 3); /* That response is lost, and the worker times out. */
+	hear("123", 1); /* That response is lost, and the worker times out. */
 	snprintf(body, sizeof(body), "{\"version\":%s}", version);
 	assert_int_equal(wait_of_request(SVC_WORKER_HEARTBEAT, id, session, body), 100);
 }
@@ -172,6 +183,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(test_routine_heartbeat_waits_for_a_part_of_its_interval),
 		TEST(test_early_heartbeat_does_not_wait),
+		TEST(test_late_heartbeat_does_not_wait),
 		TEST(test_heartbeat_near_the_end_of_its_lease_does_not_wait),
 		TEST(test_repeated_heartbeat_of_a_worker_waits_briefly),
 		TEST(test_prompted_heartbeat_does_not_wait),

@@ -9,16 +9,22 @@ local probes = { VARIABLE = "_veena_probes" }
 
 ---An expression in the typed text, and what it has done since the last report.
 ---@class repl.Probe
----@field kind "read"|"write"|"loop"
+---@field kind "value"|"field"|"lookup"|"search"|"write"|"loop"
 ---@field label string the expression as it was typed
 ---@field field? string the name after its last dot
 ---@field owner_label? string the text before that dot
----@field literal? string|number|boolean the constant that it is compared with
 ---@field expects_nil? boolean the code compares the field with nil, or assigns it
----@field owner? any the value before the dot, when it was last read
+---@field is_iterated? boolean a loop runs over it; otherwise the code takes its length
+---@field is_negated? boolean it stands between `not` and a comparison
+---@field has_hyphen? boolean its pattern has an unescaped hyphen after a letter or digit
 ---@field count integer
----@field matches integer how often it was equal to `literal`
----@field values any[] its first few distinct values, without nil
+---@field latest? any
+---@field values any[] its first distinct values, without nil
+---@field owner? any the latest value before the dot
+---@field owners any[] the first distinct ones
+---@field owner_of_nil? any one for which the field was nil
+---@field other? any the latest value that it was compared with, other than nil
+---@field matches integer how often the two were equal
 
 ---The indexes of the tokens in an expression such as `a.b[1]:c(d)`.
 ---@class repl.Chain
@@ -27,7 +33,8 @@ local probes = { VARIABLE = "_veena_probes" }
 ---@field field? integer the last field whose value is not indexed or called
 ---@field root integer the end of the last call, or else the first name
 
-local VALUES_KEPT = 6
+local VALUES_KEPT = 20
+local RECENT_READS = 2 -- An operator that fails has read at most this many values.
 
 ---@param words string
 ---@return table<string, boolean>
@@ -46,6 +53,7 @@ local BINDS_TIGHTER = set_of "not # + - * / % ^ .. & | ~ < > <= >= == ~="
 
 local active = {} ---@type repl.Probe[]
 local last_nil ---@type string?
+local reads_since_nil = 0
 
 ---@type fun(list: repl.Token[], first: integer): repl.Chain
 local function read_chain(list, first)
@@ -71,60 +79,77 @@ local function read_chain(list, first)
   end
 end
 
----Returns the constant that the chain is compared with, or nil.
----@type fun(list: repl.Token[], chain: repl.Chain): any
-local function read_literal(list, chain)
-  local token = list[chain.last + 2]
-  if not (token and IS_EQUALITY[list[chain.last + 1].text]) then
+---Returns the last token of the constant or chain that the chain is compared with, or nil.
+---@type fun(list: repl.Token[], chain: repl.Chain): integer?
+local function find_other_operand(list, chain)
+  local last = chain.last + 2
+  local token = list[last]
+  if not (token and IS_EQUALITY[list[chain.last + 1].text]) or BINDS_TIGHTER[tokens.text_at(list, chain.first - 1)] then
     return nil
-  elseif BINDS_TIGHTER[tokens.text_at(list, chain.first - 1)] then
+  elseif token.kind == "name" then
+    last = read_chain(list, last).last
+  elseif not (token.kind == "string" or token.kind == "number" or token.text == "true" or token.text == "false") then
     return nil
-  elseif BINDS_TIGHTER[tokens.text_at(list, chain.last + 3)] then
+  end
+  if BINDS_TIGHTER[tokens.text_at(list, last + 1)] then
     return nil
-  elseif token.kind == "string" or token.kind == "number" or token.text == "true" or token.text == "false" then
-    local chunk = load("return " .. token.text)
-    return chunk and chunk()
+  end
+  return last
+end
+
+---@type fun(list: repl.Token[], chain: repl.Chain): boolean
+local function is_used_as_list(list, chain)
+  local callee = tokens.text_at(list, chain.first - 2)
+  return tokens.text_at(list, chain.first - 1) == "#"
+    or (callee == "ipairs" or callee == "pairs") and list[chain.first - 1].partner == chain.last + 1
+end
+
+---If the chain ends with `:find` or `:match`, returns the index of the first token of the arguments.
+---@type fun(list: repl.Token[], chain: repl.Chain): integer?
+local function find_search(list, chain)
+  local first = list[chain.last].partner or chain.last
+  local method = tokens.text_at(list, first - 1)
+  if chain.root == chain.last and (method == "find" or method == "match") and list[first - 2].text == ":" then
+    return first
   end
   return nil
 end
 
----@type fun(list: repl.Token[], chain: repl.Chain): boolean
-local function is_looped_over(list, chain)
-  local callee = tokens.text_at(list, chain.first - 2)
-  return (callee == "ipairs" or callee == "pairs") and list[chain.first - 1].partner == chain.last + 1
-end
-
----Returns the names of the fields that the code assigns, or compares with nil.
+---Returns the names of the fields that the code assigns, or compares with nil. "]" stands for an index.
 ---@type fun(list: repl.Token[]): table<string, boolean>
 local function find_optional_fields(list)
   local is_optional = {}
   for at, token in ipairs(list) do
     local operator = tokens.text_at(list, at + 1)
     local is_tested = IS_EQUALITY[operator] and tokens.text_at(list, at + 2) == "nil"
-    if tokens.text_at(list, at - 1) == "." and (operator == "=" or is_tested) then
+    if (tokens.text_at(list, at - 1) == "." or token.text == "]") and (operator == "=" or is_tested) then
       is_optional[token.text] = true
     end
   end
   return is_optional
 end
 
----@type fun(probe: repl.Probe, value: any)
-local function record(probe, value)
-  if probe.count == 0 then
-    table.insert(active, probe)
+---@type fun(list: any[], value: any)
+local function keep(list, value)
+  if value == nil or #list == VALUES_KEPT then
+    return
   end
-  probe.count = probe.count + 1
-  if rawequal(value, probe.literal) and value ~= nil then
-    probe.matches = probe.matches + 1
-  end
-  for _, known in ipairs(probe.values) do
-    if rawequal(known, value) then
+  for i = 1, #list do
+    if rawequal(list[i], value) then
       return
     end
   end
-  if value ~= nil and #probe.values < VALUES_KEPT then
-    table.insert(probe.values, value)
-  end
+  list[#list + 1] = value
+end
+
+---@type fun(probe: repl.Probe)
+local function clear(probe)
+  probe.count = 0
+  probe.matches = 0
+  probe.values = {}
+  probe.owners = {}
+  probe.owner_of_nil = nil
+  probe.other = nil
 end
 
 ---Returns the functions that the probed text calls.
@@ -132,15 +157,41 @@ end
 local function new_calls(all)
   local calls = {}
   function calls.owner(number, value)
-    all[number].owner = value
-    last_nil = value == nil and all[number].owner_label or nil
+    local probe = all[number]
+    probe.owner = value
+    keep(probe.owners, value)
+    if value == nil then
+      last_nil = probe.owner_label
+      reads_since_nil = 0
+    end
     return value
   end
   function calls.read(number, ...)
+    local probe = all[number]
     local value = ...
-    record(all[number], value)
-    last_nil = value == nil and all[number].label or nil
+    if probe.count == 0 then
+      table.insert(active, probe)
+    end
+    probe.count = probe.count + 1
+    probe.latest = value
+    keep(probe.values, value)
+    reads_since_nil = reads_since_nil + 1
+    if value == nil then
+      probe.owner_of_nil = probe.owner
+      last_nil = probe.label
+      reads_since_nil = 0
+    end
     return ...
+  end
+  function calls.compare(number, other)
+    local probe = all[number]
+    if other ~= nil then
+      probe.other = other
+    end
+    if rawequal(probe.latest, other) then
+      probe.matches = probe.matches + 1
+    end
+    return other
   end
   return calls
 end
@@ -160,33 +211,50 @@ function probes.insert(text)
   end
   local function wrap(call, first, last)
     before[first] = ("%s%s.%s(%d, "):format(before[first] or "", probes.VARIABLE, call, #all)
-    after[last] = ")"
+    after[last] = (after[last] or "") .. ")"
   end
-  local function add(kind, chain, last, wrapped)
-    local probe = { kind = kind, label = source(chain.first, last), count = 0, matches = 0, values = {} }
+  local function add(kind, chain, last)
+    local probe = { kind = kind, label = source(chain.first, last) }
+    clear(probe)
     table.insert(all, probe)
-    wrap("read", chain.first, wrapped or last)
+    wrap("read", chain.first, kind == "write" and chain.root or last)
     return probe
   end
+  local function add_field(chain)
+    local probe = add("field", chain, chain.field)
+    probe.field = list[chain.field].text
+    probe.owner_label = source(chain.first, chain.field - 2)
+    probe.expects_nil = is_optional[probe.field]
+    wrap("owner", chain.first, chain.field - 2)
+  end
+  -- The probe of the whole chain is added first, because it encloses that of the field.
   local function add_probes(chain)
-    local literal = read_literal(list, chain)
-    if chain.field == chain.last and tokens.text_at(list, chain.last + 1) == "=" then
-      add("write", chain, chain.last, chain.root)
-      return
-    elseif chain.field ~= chain.last and literal ~= nil then
-      add("read", chain, chain.last).literal = literal
-    elseif chain.root == chain.last and is_looped_over(list, chain) then
-      add("loop", chain, chain.last)
+    local following = tokens.text_at(list, chain.last + 1)
+    local other = find_other_operand(list, chain)
+    local search = find_search(list, chain)
+    local is_negated = tokens.text_at(list, chain.first - 1) == "not" and IS_EQUALITY[following]
+    if following == "=" then
+      return chain.field == chain.last and add("write", chain, chain.last)
+    elseif is_used_as_list(list, chain) then
+      add("loop", chain, chain.last).is_iterated = list[chain.first - 1].text ~= "#"
+    elseif is_negated then
+      add("value", chain, chain.last).is_negated = true
     end
-    if chain.field then
-      local probe = add("read", chain, chain.field)
-      probe.field = list[chain.field].text
-      probe.owner_label = source(chain.first, chain.field - 2)
-      probe.expects_nil = is_optional[probe.field]
-      if chain.field == chain.last then
-        probe.literal = literal
-      end
-      wrap("owner", chain.first, chain.field - 2)
+    if chain.field == chain.last then
+      add_field(chain)
+    elseif search then
+      local arguments = source(search, chain.last)
+      add("search", chain, chain.last).has_hyphen = arguments:find("^%(? ?[\"'][^[,]*[^%%]%w%-[^,]*$") ~= nil
+    elseif list[chain.last].text == "]" then
+      add("lookup", chain, chain.last).expects_nil = is_optional["]"]
+    elseif other then
+      add("value", chain, chain.last)
+    end
+    if other then
+      wrap("compare", chain.last + 2, other)
+    end
+    if chain.field and chain.field < chain.last then
+      add_field(chain)
     end
   end
 
@@ -204,22 +272,18 @@ function probes.insert(text)
   return table.concat(parts) .. text:sub(copied + 1), new_calls(all)
 end
 
----Calls `visit` for each probe that has run since the last report, and then clears it. Returns the label of the
----expression that was read last, if that was nil.
----@type fun(visit: fun(probe: repl.Probe)): string?
+---Calls `visit` with the probes that have run since the last report, and then clears them. Its second argument is the
+---label of an expression that was nil just before the statement ended, if there is one.
+---@type fun(visit: fun(finished: repl.Probe[], nil_label: string?))
 function probes.report(visit)
   local finished = active
-  local label = last_nil
+  local label = reads_since_nil < RECENT_READS and last_nil or nil
   active = {}
   last_nil = nil
+  visit(finished, label)
   for _, probe in ipairs(finished) do
-    visit(probe)
-    probe.count = 0
-    probe.matches = 0
-    probe.values = {}
-    probe.owner = nil
+    clear(probe)
   end
-  return label
 end
 
 return probes

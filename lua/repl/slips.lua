@@ -28,15 +28,17 @@ local function format_value(value)
   return tostring(value)
 end
 
----Returns the end of a sentence about the table, such as "has the fields a, b".
----@type fun(value: table): string
-local function describe_fields(value)
+---Returns the end of a sentence about the tables, such as "has the fields a, b". Members differ in their fields.
+---@type fun(tables: table[]): string
+local function describe_fields(tables)
   local is_field = {}
-  for name in pairs(value) do
-    is_field[name] = type(name) == "string" or nil
-  end
-  for _, column in ipairs(records.columns(value)) do
-    is_field[column.name] = value[column.name] ~= nil or nil
+  for _, value in ipairs(tables) do
+    for name in pairs(value) do
+      is_field[name] = type(name) == "string" or nil
+    end
+    for _, column in ipairs(records.columns(value)) do
+      is_field[column.name] = is_field[column.name] or value[column.name] ~= nil or nil
+    end
   end
   local names = {}
   for name in pairs(is_field) do
@@ -46,63 +48,104 @@ local function describe_fields(value)
   if names[1] then
     return "has the fields " .. join(names, FIELDS_SHOWN)
   end
-  return value[1] ~= nil and "is a list" or "is empty"
+  return tables[1][1] ~= nil and "is a list" or "is empty"
 end
 
 ---@type fun(probe: repl.Probe): string?
 local function explain_nil(probe)
-  if probe.expects_nil or not probe.field then
-    return nil
-  end
   local note = ("`%s` was %s"):format(probe.label, probe.count > 1 and "always nil" or "nil")
-  if functions.is_function(probe.owner) then
+  if probe.expects_nil or probe.kind == "value" then
+    return nil
+  elseif probe.kind ~= "field" then
+    return probe.count > 1 and note or nil
+  elseif functions.is_function(probe.owner) then
     return ("%s; `%s` is a function, so call it first"):format(note, probe.owner_label)
   elseif type(probe.owner) == "table" then
-    return ("%s; `%s` %s"):format(note, probe.owner_label, describe_fields(probe.owner))
+    return ("%s; `%s` %s"):format(note, probe.owner_label, describe_fields(probe.owners))
   end
   return ("%s; `%s` is a %s"):format(note, probe.owner_label, type(probe.owner))
 end
 
----@type fun(probe: repl.Probe): string?
-local function explain_mismatch(probe)
-  local start = ("`%s` was never %s"):format(probe.label, format_value(probe.literal))
-  local alike = {}
+---In `x == "a" or x == "b"`, the second probe sees only some of the values, so this collects those of both.
+---@type fun(probe: repl.Probe, finished: repl.Probe[]): string[]
+local function list_strings(probe, finished)
+  local words = {}
+  local is_listed = {}
+  for _, sibling in ipairs(finished) do
+    for _, value in ipairs(sibling.label == probe.label and sibling.values or {}) do
+      if type(value) == "string" and not is_listed[value] then
+        is_listed[value] = true
+        table.insert(words, format_value(value))
+      end
+    end
+  end
+  return words
+end
+
+---@type fun(probe: repl.Probe, finished: repl.Probe[]): string?
+local function explain_mismatch(probe, finished)
+  local start = ("`%s` was never %s"):format(probe.label, format_value(probe.other))
   for _, value in ipairs(probe.values) do
-    if type(value) == type(probe.literal) then
-      table.insert(alike, format_value(value))
+    if type(value) == type(probe.other) then
+      local is_word = type(value) == "string" and probe.kind ~= "value"
+      return is_word and ("%s; it was %s"):format(start, join(list_strings(probe, finished), VALUES_SHOWN)) or nil
     end
   end
   local example = probe.values[1]
-  if alike[1] and type(probe.literal) == "string" then
-    return ("%s; it was %s"):format(start, join(alike, VALUES_SHOWN))
-  elseif alike[1] then
-    return nil
-  elseif type(example) == "table" then
-    return ("%s; it is a table that %s"):format(start, describe_fields(example))
+  if type(example) == "table" then
+    return ("%s; it is a table that %s"):format(start, describe_fields{ example })
+  elseif type(probe.other) == "table" then
+    return ("`%s` is a %s, and was compared with a table"):format(probe.label, type(example))
   elseif UNIT_OF[probe.field] and type(example) == "number" then
     return ("%s; it is a number of %s"):format(start, UNIT_OF[probe.field])
   end
   return ("%s; it is a %s, such as %s"):format(start, type(example), format_value(example))
 end
 
+---Two fields of a partition differ from their columns, because the API had them first.
 ---@type fun(probe: repl.Probe): string?
-local function explain(probe)
+local function explain_partition(probe)
+  local single = probe.owner_of_nil
+  if probe.field == "state" and probe.matches == 0 and records.is_assignment(probe.owner) then
+    return ("a partition's field `state` is %q here; its column STATE shows `condition.state`, which is %q")
+      :format(probe.owner.state, conditions.of_partition(probe.owner).state)
+  elseif probe.field == "replicas" and records.is_assignment(single) and single.leader and not single.stateless then
+    return ("%s/%d is not replicated, so its `replicas` is nil; it is stored on its `leader`")
+      :format(single.topic, single.partition)
+  end
+  return nil
+end
+
+---@type fun(probe: repl.Probe): string?
+local function explain_loop(probe)
   local value = probe.values[1]
-  if probe.kind == "write" then
+  if functions.is_function(value) then
+    return ("`%s` is a function; write `%s()`"):format(probe.label, probe.label)
+  elseif probe.count == 1 and values.is_result(value) and value[1] == nil and probe.is_iterated then
+    return ("`%s` has no rows"):format(probe.label)
+  end
+  return nil
+end
+
+---@type fun(probe: repl.Probe, finished: repl.Probe[]): string?
+local function explain(probe, finished)
+  local value = probe.values[1]
+  local about_partition = explain_partition(probe)
+  if about_partition then
+    return about_partition
+  elseif probe.kind == "write" then
     local is_shared = values.is_result(value) or functions.is_function(value)
     return is_shared and ("setting `%s` changes only the REPL's copy, not the cluster"):format(probe.label) or nil
   elseif probe.kind == "loop" then
-    local is_empty = probe.count == 1 and values.is_result(value) and value[1] == nil
-    return is_empty and ("`%s` has no rows"):format(probe.label) or nil
+    return explain_loop(probe)
+  elseif probe.is_negated then
+    return ("`not %s` is evaluated before the comparison; use ~= or parentheses"):format(probe.label)
+  elseif probe.has_hyphen then
+    return ("in `%s`, a hyphen repeats the character before it; write %%- to match one"):format(probe.label)
   elseif value == nil then
     return explain_nil(probe)
-  elseif probe.matches > 0 then
-    return nil
-  elseif probe.field == "state" and records.is_assignment(probe.owner) then
-    return ("a partition's field `state` is %q here; its column STATE shows `condition.state`, which is %q")
-      :format(probe.owner.state, conditions.of_partition(probe.owner).state)
-  elseif probe.literal ~= nil then
-    return explain_mismatch(probe)
+  elseif probe.other ~= nil and probe.matches == 0 then
+    return explain_mismatch(probe, finished)
   end
   return nil
 end
@@ -114,16 +157,18 @@ end
 function slips.list_surprises(has_failed)
   local notes = {}
   local is_noted = {}
-  local nil_label = probes.report(function(probe)
-    local ok, note = pcall(explain, probe) -- A table of the user's can have any metatable.
-    if ok and note and not is_noted[probe.label] and #notes < NOTES_MAX then
-      is_noted[probe.label] = true
-      table.insert(notes, note)
+  probes.report(function(finished, nil_label)
+    for _, probe in ipairs(finished) do
+      local ok, note = pcall(explain, probe, finished) -- A table of the user's can have any metatable.
+      if ok and note and not is_noted[probe.label] and #notes < NOTES_MAX then
+        is_noted[probe.label] = true
+        table.insert(notes, note)
+      end
+    end
+    if has_failed and nil_label and not is_noted[nil_label] then
+      table.insert(notes, ("`%s` was nil when the statement failed"):format(nil_label))
     end
   end)
-  if has_failed and nil_label and not is_noted[nil_label] then
-    table.insert(notes, ("`%s` was nil when the statement failed"):format(nil_label))
-  end
   return notes
 end
 

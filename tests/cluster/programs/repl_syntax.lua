@@ -40,7 +40,8 @@ assert(not pcall(kept:load("local preview = true error('later')", env)) and kept
 -- Probes change no result, and no order of evaluation.
 local OPERANDS = { "t.n", "t.inner.n", "t['inner'].n", "t.none", "step().n", "t:get().n", "t.s:upper()", "#t.s", "-t.n",
 	"not t.none", "(t).n", "1", "'a'", "true", "nil", "select('#', t.two())", "select('#', t.n, t.none)", "t\n.n --[[.]]",
-	"t[t.key].n", "get{ t.n }.n", "(function() t.inner.n = t.n return t.n end)()", "ipairs(t.two())" }
+	"t[t.key].n", "t[t.key]", "t.s:find(t.s)", "t.s:match'a'", "#t.two()", "t",
+	"get{ t.n }.n", "(function() t.inner.n = t.n return t.n end)()", "ipairs(t.two())" }
 local OPERATORS = { " == ", " ~= ", " and ", " or ", " + ", " .. ", ", " }
 local function evaluate(text, calls)
 	local t = { n = 1, s = "a", key = "inner", inner = { n = 2 }, two = function() return {}, 2 end }
@@ -52,7 +53,7 @@ local function evaluate(text, calls)
 	local globals = { t = t, step = step, get = t.get, select = select }
 	function globals.ipairs(...) return select("#", ...) end
 	local results = table.pack(pcall(assert(locals.new():load(text, globals, calls))))
-	for i = 1, results.n do results[i] = tostring(results[i]) end
+	for i = 1, results.n do results[i] = tostring(results[i]):gsub("0x%x+", "") end
 	return results[1] == "true" and table.concat(results, " ") or "failed"
 end
 for _ = 1, 2000 do

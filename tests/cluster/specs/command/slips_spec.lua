@@ -53,8 +53,9 @@ describe("the REPL", function()
 			local function select_members(condition)
 				return s:run(("for _, m in ipairs(members()) do if %s then io.write() end end"):format(condition))
 			end
+			s:run('wanted, is_bad = "down", { down = true }')
 			for condition, note in pairs {
-				["not m.alive"] = "`m.alive` was always nil; `m` has the fields .*, state, status",
+				["not m.alive"] = "`m.alive` was always nil; `m` has the fields .*, site, state, status",
 				['m.rack ~= "a"'] = "`m.rack` was always nil",
 				["(m.leeders or 0) > 1"] = "`m.leeders` was always nil",
 				['m.state == "dead"'] = '`m.state` was never "dead"; it was "up"$',
@@ -62,17 +63,26 @@ describe("the REPL", function()
 				["m.tags and m.tags.gen == 2"] = '`m.tags.gen` was never 2; it is a string, such as "2"$',
 				['m == "b1"'] = '`m` was never "b1"; it is a table that has the fields ',
 				["#m.site > 1"] = "`m.site` was nil when the statement failed$",
+				["#m.site > #m.id"] = "`m.site` was nil when the statement failed$",
+				["m.status == wanted"] = '`m.status` was never "down"; it was "alive"$',
+				["is_bad[m.status]"] = "`is_bad%[m.status%]` was always nil$",
+				['m.status:match("down")'] = "` was always nil$",
+				['m.id:find("^b1-")'] = "a hyphen repeats",
+				['not m.state == "up"'] = "evaluated before the comparison",
+				["#topics > 0"] = "`topics` is a function; write `topics%(%)`$",
 			} do
 				assert.matches(note, select_members(condition))
 			end
 			for _, condition in ipairs { 'm.state ~= "up"', 'm.site == "a"', "m.leaders == 77", "m.fault == nil",
-				'"x" .. m.id == "xb1"', 'm.id == "b" .. 1', "m.id:find'b'" } do
+				'"x" .. m.id == "xb1"', 'm.id == "b" .. 1', "m.id:find'b'", 'm.id:find("b1%-?")', "m.id == m.id",
+				'(m.id .. "-"):find("b1-", 1, true)', '#members{ site = "z" } > 0' } do
 				assert.equal("", select_members(condition), condition)
 			end
 			assert.equal("", s:run("sum = {} sum.all = (sum.all or 0) + 1 sum.a, sum.b = 1, 2"))
 			assert.matches("it is a table that has the fields .*max_moves", s:run('settings.get"max_moves" == 4'))
 			assert.matches("`settings` is a function", s:run("settings.max_moves"))
 			assert.matches('`members{ site = "z" }` has no rows', s:run('for _ in ipairs(members{ site = "z" }) do end'))
+			assert.matches("is not replicated", s:run("for _ in ipairs(assignments()[1].replicas or {}) do end"))
 			s:run('t = topic"orders"')
 			for _, target in ipairs { "settings.max_moves", "t.retention_ms", 'topic"orders".replicas', "members()[1].id" } do
 				assert.matches("changes only the REPL's copy", s:run(target .. " = 2"))

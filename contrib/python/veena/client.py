@@ -4,7 +4,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import contextvars
-import copy
 import functools
 import http.client
 import json
@@ -166,8 +165,9 @@ class Client:
         vars(self).pop(URLS_IN_PICKLE, None)
 
     def __copy__(self) -> Client:
-        """Does what copy.copy does without this method, which exists because a subclass of 0.7.0 may call it."""
-        other: Client = copy._reconstruct(self, None, *self.__reduce_ex__(4))  # type: ignore[attr-defined]
+        """Copies the attributes as in 0.7.0, whatever a subclass does about pickling."""
+        other = object.__new__(type(self))
+        vars(other).update(vars(self))
         return other
 
     def count_addresses(self) -> int:

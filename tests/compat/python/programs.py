@@ -347,6 +347,9 @@ def fails_over_through_copies():
 @written_for("0.7.0")
 def extends_the_copy_in_a_subclass():
     class Counted(veena.Client):
+        def __getstate__(self):
+            raise TypeError("it has a lock")
+
         def __copy__(self):
             other = super().__copy__()
             other.is_copy = True

@@ -210,7 +210,6 @@ function replay.fixture(c, call)
   end
   local dir = call.args[1] or "."
   local translation, today = download(c, period.read("policy fixture", call.options))
-  local policies, params = simulate.try(load_folder, dir, today)
   local incident = translation.incident
   local name = ("%s/incident_%s_spec.lua"):format(dir, os.date("!%Y%m%d_%H%M%S", translation.start_ms // 1000))
   if files.exists(name) then
@@ -223,13 +222,18 @@ function replay.fixture(c, call)
   for _, difference in ipairs(replayed and agreement.list_differences(translation.real, replayed) or {}) do
     warn("the replay disagrees with what really happened in " .. report.describe_disagreement(difference))
   end
-  local has_run, outcome = pcall(simulate.try, run, "replaying the folder's policies", policies, incident)
+  local policies, params = {}, {}
+  local has_run, outcome = pcall(simulate.try, function()
+    policies, params = load_folder(dir, today)
+    return run("replaying the folder's policies", policies, incident)
+  end)
   if not (has_run or outcome.message) then
     error(outcome, 0)
   end
   local limits = has_run and fixture.choose_limits(outcome) or replayed and fixture.choose_limits(replayed) or {}
   if not has_run then
-    warn("the folder's policies fail in the replay, so write the spec again once they are fixed: " .. outcome.message)
+    warn("the folder's policies fail in the replay, so write the spec again once they are fixed: "
+      .. outcome.message:match("[^\n]*"))
   elseif not next(policies) then
     warn(("%s has no policy, so the spec tests no fix; put the fix there, and write the spec again"):format(dir))
   elseif passes_after_revert(policies, incident, limits) then

@@ -84,6 +84,7 @@ describe("a replay", function()
 		sh:ok("veena policy test fixture", "2 successes")
 		sh:ok([[mkdir faulty && echo 'return { plan = function() error("unfinished") end }' >faulty/rebalance.lua]])
 		sh:ok("veena policy fixture --since 12h faulty && ls faulty/incident_*_spec.lua", "policies fail in the replay")
+		sh:ok("mkdir typo && echo 'return {' >typo/layout.lua && veena policy fixture --since 12h typo", "typo/incident_")
 
 		node:get("/v1/replay", 403, harness.as("carol:carols-password"))
 		sh:exits(1, "veena simulate --since 12h --until 11h", "the oldest time that this node can replay")

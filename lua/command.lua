@@ -2,7 +2,6 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
 local formats = require "veena.formats"
 local options = require "veena.options"
 local output = require "veena.output"
@@ -53,8 +52,6 @@ local function run_verb(verb, c, call)
   local global = call.global
   local _ <close> = terminal.override(output, "no_headers", global["no-headers"])
   local _ <close> = terminal.override(output, "style", global.style)
-  local context = output.is_for_terminal() and (call.flags or {}).context or nil -- Scripts may compare piped text.
-  local _ <close> = terminal.override(command_line, "context", context)
   local _ <close> = terminal.override(c, "global", global)
   local _ <close> = terminal.override(global, "clock", {}) -- All requests of the command share --timeout.
   local ok, result = pcall(resolve_and_run, verb, c, call)

@@ -4,12 +4,6 @@ local terminal = require "veena.terminal"
 
 local command_line = {}
 
----The --context of the running command. Without it, a hint would address another cluster.
----@type string?
-command_line.context = nil
-
-local NEEDS_NO_CLUSTER = { help = true, contexts = true }
-
 ---@param byte string
 ---@return string
 local function to_octal(byte)
@@ -73,11 +67,7 @@ end
 ---@param ... string|number|(string|number)[] the words after `veena`
 ---@return string
 function command_line.hint(...)
-  local words = { "veena", ... }
-  if command_line.context and not NEEDS_NO_CLUSTER[words[2]] then
-    table.insert(words, 2, { "--context", command_line.context })
-  end
-  return "`" .. command_line.format(words) .. "`"
+  return "`" .. command_line.format{ "veena", ... } .. "`"
 end
 
 return command_line

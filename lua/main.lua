@@ -11,6 +11,8 @@ local options = require "veena.options"
 local term = require "veena.term"
 local terminal = require "veena.terminal"
 
+local context ---@type string? the --context of a single command
+
 local function connect(flags)
   local global = contexts.resolve(flags)
   return global, client.new(global)
@@ -40,11 +42,22 @@ local function run(args)
     return require("veena.repl").start(contexts.resolve(flags))
   end
   audience.begin_command()
+  context = flags.context
   return command.run(flags, words, { connect = connect })
+end
+
+-- A suggested command would otherwise address the default cluster.
+local function remind_of_context()
+  if context and terminal.has_suggested_command and term.is_terminal("stdout") then
+    io.stdout:flush()
+    terminal.complain(("note: add --context %s to the suggested commands")
+      :format(require("veena.command_line").quote(context)))
+  end
 end
 
 local ok, result = pcall(run, ...)
 if ok then
+  remind_of_context()
   return result
 elseif result == "not enough memory" then
   terminal.complain("veena: out of memory; give the command more memory, or a smaller input")
@@ -55,4 +68,5 @@ elseif result.message then
   terminal.complain("veena: " .. result.message)
   require("veena.manual").point_from(result.message, result.code)
 end
+remind_of_context()
 return result.exit

@@ -7,6 +7,9 @@ local term = require "veena.term"
 
 local terminal = {}
 
+-- Whether any text for people has named a command. All of that text is escaped, including the server's.
+terminal.has_suggested_command = false
+
 -- In UTF-8: DEL, the C1 controls, line separators, and characters that change the direction of text.
 local CONTROLS = { "\x7f", "\xc2[\x80-\x9f]", "\xd8\x9c", "\xe2\x80[\x8e\x8f\xa8-\xae]", "\xe2\x81[\xa6-\xa9]" }
 
@@ -37,6 +40,7 @@ end
 ---@param replace? fun(character: string): string
 ---@return string
 function terminal.escape(text, replace)
+  terminal.has_suggested_command = terminal.has_suggested_command or text:find("`veena ", 1, true) ~= nil
   if text:find("^[ -~\n]*$") then
     return text
   end

@@ -28,4 +28,4 @@ bench-deploys: all ## Only the deploys and faults of bench-workers (ROWS='rollou
 .PHONY: bench-idle-workers
 bench-idle-workers: deps-go $(IDLE_PEER) all $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/idle-workers ## Benchmark idle workers, rollouts and pauses against the last release and etcd (SIZES='40 300' PAUSES=4.5)
 	@ulimit -n $$(ulimit -Hn); $(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) IDLE_WORKERS=$(B)/idle-workers \
-		VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/idle_workers.lua
+		BENCH=$(B)/release/bench VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/idle_workers.lua

@@ -9,7 +9,7 @@ local probes = { VARIABLE = "_veena_probes" }
 
 ---An expression in the typed text, and what it has done since the last report.
 ---@class repl.Probe
----@field kind "value"|"field"|"lookup"|"search"|"write"|"loop"
+---@field kind "value"|"field"|"lookup"|"search"|"write"|"loop"|"condition"
 ---@field label string the expression as it was typed
 ---@field field? string the name after its last dot
 ---@field owner_label? string the text before that dot
@@ -47,6 +47,8 @@ local function set_of(words)
 end
 
 local STARTS_NO_CHAIN = set_of ". : function"
+local STARTS_CONDITION = set_of "if elseif while not"
+local ENDS_CONDITION = set_of "then do"
 local IS_EQUALITY = set_of "== ~="
 -- Beside one of these, an expression is not the whole operand of a comparison.
 local BINDS_TIGHTER = set_of "not # + - * / % ^ .. & | ~ < > <= >= == ~="
@@ -102,6 +104,15 @@ local function is_used_as_list(list, chain)
   local callee = tokens.text_at(list, chain.first - 2)
   return tokens.text_at(list, chain.first - 1) == "#"
     or (callee == "ipairs" or callee == "pairs") and list[chain.first - 1].partner == chain.last + 1
+end
+
+---@type fun(list: repl.Token[], chain: repl.Chain): boolean?
+local function is_condition(list, chain)
+  local before = list[chain.first - 1]
+  if tokens.text_at(list, chain.first - 2) == "assert" then
+    return before.partner == chain.last + 1
+  end
+  return before and STARTS_CONDITION[before.text] and ENDS_CONDITION[tokens.text_at(list, chain.last + 1)]
 end
 
 ---If the chain ends with `:find` or `:match`, returns the index of the first token of the arguments.
@@ -237,6 +248,8 @@ function probes.insert(text)
       return chain.field == chain.last and add("write", chain, chain.last)
     elseif is_used_as_list(list, chain) then
       add("loop", chain, chain.last).is_iterated = list[chain.first - 1].text ~= "#"
+    elseif chain.root == chain.last and chain.last > chain.first and is_condition(list, chain) then
+      add("condition", chain, chain.last)
     elseif is_negated then
       add("value", chain, chain.last).is_negated = true
     end

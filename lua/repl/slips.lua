@@ -138,6 +138,9 @@ local function explain(probe, finished)
     return is_shared and ("setting `%s` changes only the REPL's copy, not the cluster"):format(probe.label) or nil
   elseif probe.kind == "loop" then
     return explain_loop(probe)
+  elseif probe.kind == "condition" then
+    local note = "`%s` returns a table, which is always true in a condition; test one of its fields"
+    return values.is_result(value) and note:format(probe.label) or nil
   elseif probe.is_negated then
     return ("`not %s` is evaluated before the comparison; use ~= or parentheses"):format(probe.label)
   elseif probe.has_hyphen then

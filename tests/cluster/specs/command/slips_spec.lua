@@ -69,6 +69,7 @@ describe("the REPL", function()
 				['m.status:match("down")'] = "` was always nil$",
 				['m.id:find("^b1-")'] = "a hyphen repeats",
 				['not m.state == "up"'] = "evaluated before the comparison",
+				["not health()"] = "`health%(%)` returns a table, which is always true",
 				["#topics > 0"] = "`topics` is a function; write `topics%(%)`$",
 			} do
 				assert.matches(note, select_members(condition))

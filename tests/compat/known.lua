@@ -6,6 +6,7 @@
 local NEW_KIND = "0.4.0 added this policy kind, and the changelog tells strict clients to expect it"
 local WORKERS = "only once the cluster has workers or their grant, and the changelog tells strict clients to expect it"
 local PATCHES = "only for a request with the new parameter changes=true"
+local NEW_SETTING = "it compares the kit's settings with that release's manual, and 0.8.0 added max_copy_rate"
 
 local DIFFERENCES = {
 	["0.1.0"] = {
@@ -115,6 +116,16 @@ local DIFFERENCES = {
 			{ test = "^a slow broker is not excused by a hot broker",
 				failure = "liveness_spec.lua:180: ",
 				reason = "since 0.6.0 a busy spell exempts a broker only while it lasts" },
+		},
+	},
+	["0.6.0"] = {
+		specs = {
+			{ test = "^the editor definitions list the settings", failure = "definitions_spec.lua:96: ", reason = NEW_SETTING },
+		},
+	},
+	["0.7.0"] = {
+		specs = {
+			{ test = "^the editor definitions list the settings", failure = "definitions_spec.lua:104: ", reason = NEW_SETTING },
 		},
 	},
 }

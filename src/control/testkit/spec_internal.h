@@ -384,8 +384,9 @@ void spec_drop_leader(struct spec_cluster *c);
 void spec_note_tick(struct spec_cluster *c); /* The members have acted, so the controllers must look again. */
 void spec_note_progress(struct spec_cluster *c, const struct fsm_move *m);
 LUA_JUMPS void spec_offer_controller(lua_State *L); /* as the module veena.spec.controller */
-/* From this monotonic time on, the controllers of this Lua state call no policy, and raise `message`. */
+/* From this monotonic time on, the controllers and trials of this Lua state call no policy, and raise `message`. */
 LUA_JUMPS void spec_set_deadline(lua_State *L, uint64_t deadline_ms, const char *message);
+LUA_JUMPS void spec_check_deadline(lua_State *L);
 
 /* ---- spec_lua.c: settle, check ---- */
 

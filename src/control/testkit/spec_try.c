@@ -596,6 +596,7 @@ int spec_try(lua_State *L)
 	struct spec_cluster *c = spec_check_cluster(L, TRY_CLUSTER);
 	luaL_checktype(L, TRY_ARGS, LUA_TTABLE);
 	spec_check_fields(L, TRY_ARGS, "try", fields);
+	spec_check_deadline(L);
 	buf_clear(c->view.log);
 	push_new_list(L);
 	push_new_list(L);

@@ -1,6 +1,7 @@
 /* The module veena.spec.controller, through which lua/spec/leader.lua runs the controllers of a test cluster. */
 #include <lauxlib.h>
 
+#include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "control/controllers/controllers.h"
@@ -36,6 +37,17 @@ static LUA_JUMPS void push_deadline(lua_State *L, const char *field)
 {
 	if (lua_getfield(L, LUA_REGISTRYINDEX, DEADLINE_KEY) == LUA_TTABLE)
 		lua_getfield(L, -1, field);
+}
+
+void spec_check_deadline(lua_State *L)
+{
+	const int top = lua_gettop(L);
+	push_deadline(L, "ms");
+	if (!lua_isnil(L, -1) && clock_mono_ms() > (uint64_t)lua_tointeger(L, -1)) {
+		push_deadline(L, "message");
+		lua_error(L);
+	}
+	lua_settop(L, top);
 }
 
 /* ---- The arguments ---- */

@@ -25,6 +25,7 @@ local sums = {}
 ---@field tolerance number
 ---@field worker_noise number the part of the tolerance that is estimated from the workers' reports
 ---@field site_means table<any, number> empty unless the sites are too far apart to be evened out
+---@field may_cross_sites? boolean a replica might move to a site with a lower mean; set on first use
 
 sums.QUICK = 30000 -- replicas that can be read while a client or an election waits
 sums.WINDOW = 40   -- reports that a full average covers
@@ -238,11 +239,32 @@ function sums.find_local_mean(summary, from, to)
   return from.site == to.site and summary.site_means[to.site] or summary.mean
 end
 
+---@type fun(plan: engine.Plan, pool: engine.Pool, site_means: table<any, number>): boolean
+local function may_cross_sites(plan, pool, site_means)
+  for _, m in ipairs(pool) do
+    for site, mean in pairs(site_means) do
+      local is_barred = plan.keeps_sites and m.singles == 0 and (m.replicas == 0 or m.barred[site])
+      if not is_barred and mean < (site_means[m.site] or math.huge) then
+        return true
+      end
+    end
+  end
+  return false
+end
+
 ---If the sites are far apart, no member is near the pool's mean. A member that has given a heavy partition to a new one
 ---could then give it no light ones, although it has far more replicas. That must not end the rest of a fleet, though.
----@type fun(plan: engine.Plan, from: engine.Member, to: engine.Member): boolean
-local function is_filling(plan, from, to)
-  return plan.is_resting == false and from.replicas / from.size > (1 + plan.options.tolerance) * to.replicas / to.size
+---Nor may load be able to cross between the sites, because it would send those light partitions round in a circle.
+---@type fun(plan: engine.Plan, summary: engine.Summary, from: engine.Member, to: engine.Member): boolean
+local function is_filling(plan, summary, from, to)
+  local has_far_more = from.replicas / from.size > (1 + plan.options.tolerance) * to.replicas / to.size
+  if plan.is_resting ~= false or not has_far_more then
+    return false
+  end
+  if summary.may_cross_sites == nil then
+    summary.may_cross_sites = may_cross_sites(plan, plan.pool_of[to.pool], summary.site_means)
+  end
+  return not summary.may_cross_sites
 end
 
 ---Returns the most that a later goal may shift: downhill, or within half of the tolerance around the mean. Noise would
@@ -266,7 +288,7 @@ function sums.find_limit(plan, sum, from, to)
       margin = margin + summary.worker_noise / 2
     end
   end
-  if plan.goal.metric or is_filling(plan, from, to) then
+  if plan.goal.metric or is_filling(plan, summary, from, to) then
     mean = sums.find_local_mean(summary, from, to)
   end
   local downhill = (gap - margin / 2) * math.min(from_scale, to_scale)

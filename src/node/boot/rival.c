@@ -115,7 +115,9 @@ int node_rival_open(struct node *n, struct err *e)
 		    "remedy=\"remove --allow-second-cluster once this server is ready, so that it does not disable "
 		    "the check after a later restore\"");
 	if (!never_served || n->o.allow_second_cluster) {
-		(void)unlink(path); /* A marker that stays is ignored once the cluster has served. */
+		/* A marker that stays is ignored once the cluster has served. */
+		if (unlink(path) != 0 && errno != ENOENT)
+			log_warn("node.marker_not_removed", "file=%s error=\"%s\"", path, strerror(errno));
 		return 0;
 	}
 	rc = read_marker(n, path, e);

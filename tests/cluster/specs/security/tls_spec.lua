@@ -95,7 +95,7 @@ describe("TLS", function()
 		harness.eventually(5000, "new connections see the new certificate", function()
 			return https.request(leader.http_port, "GET", "/healthz", nil, nil, 5, { cacert = c.dir .. "/ca2.pem" })
 		end)
-		local code = proc.wait(load, 60000)
+		local code = proc.wait(load, harness.scaled(60000, 600000))
 		assert.equal(0, code)
 		local answers, connects = 0, 0
 		for status, n in io.open(counts):read("a"):gmatch("(%d+) (%d+)\n") do

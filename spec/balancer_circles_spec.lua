@@ -1,4 +1,4 @@
--- The goals for the load and for the counts never reverse each other's moves.
+-- The goals that balance never reverse each other's changes.
 
 local veena = require "veena.spec"
 local dice = require "veena.spec.dice"
@@ -6,7 +6,7 @@ local dice = require "veena.spec.dice"
 local REPLICA_COUNTS = { { 1 }, { 2 }, { 3 }, { 2, 3 }, { 1, 2, 3 }, { 1, 3, 3, 3 } }
 
 -- Returns about a dozen brokers, of which the last may be new. The topics' sizes differ by orders of magnitude.
-local function draw_cluster(seed)
+local function draw_fleet(seed)
   local d = dice.new(seed << 24)
   local racks, old = d:pick{ 1, 1, 2, 3, 3, 3, 4 }, 3 + d:roll(10)
   local replica_counts = d:pick(REPLICA_COUNTS)
@@ -29,19 +29,45 @@ local function draw_cluster(seed)
         replicas = ids[2] and ids, stats = { bytes = bytes } })
     end
   end
-  return veena.cluster(description)
+  return description, d
 end
 
-describe("a small fleet with tiny and huge partitions", function()
-  -- The first of these can circle between sites, and the last through two members that differ little.
-  local seeds = { 21, 72, 89, 140, 1535 }
+-- Each topic has a typical rate, which does not depend on its size.
+local function add_rates(description, d)
+  local typical = {}
+  for _, a in ipairs(description.assignments) do
+    typical[a.topic] = typical[a.topic] or 10 ^ (2 + 3 * d:fraction())
+    a.stats.rate = math.ceil(typical[a.topic] * (0.5 + d:fraction()))
+  end
+end
+
+-- `prepare` completes a fleet and returns its policies. The fleets of `seeds` are prone to circle.
+local function comes_to_rest(name, seeds, prepare)
   if os.getenv("SCALE") == "full" then
-    for seed = 1, 2000 do seeds[seed] = seed end
+    for seed = 2001, 2500 do table.insert(seeds, seed) end
   end
   for _, seed in ipairs(seeds) do
-    it("comes to rest, seed " .. seed, function()
-      local report = veena.simulate({}, draw_cluster(seed), { passes = 300 })
+    it(("comes to rest %s, seed %d"):format(name, seed), function()
+      local description, d = draw_fleet(seed)
+      local policies = prepare(description, d)
+      local report = veena.simulate(policies, veena.cluster(description), { passes = 300 })
       assert(report.converged, ("no rest after %d moves: %s"):format(#report.moves, report.reason))
     end)
   end
+end
+
+describe("a small fleet with tiny and huge partitions", function()
+  comes_to_rest("by default", { 21, 72, 89, 140, 1535 }, function() return {} end)
+
+  comes_to_rest("with a further metric", { 89, 248, 363, 416, 450 }, function(description, d)
+    add_rates(description, d)
+    return { rebalance = veena.shipped("rebalance", { extra_metrics = "rate" }) }
+  end)
+
+  comes_to_rest("with weights and a metric for leaders", { 65, 80, 113 }, function(description, d)
+    add_rates(description, d)
+    description.settings = { weight_tag = "weight" }
+    for _, m in ipairs(description.members) do m.tags.weight = d:pick{ "1", "1", "2", "3" } end
+    return { layout = veena.shipped("layout", { leader_metric = "rate" }) }
+  end)
 end)

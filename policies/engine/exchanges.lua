@@ -88,6 +88,9 @@ local function list_exchanges(plan, measure, from, to, given, taken)
   local effect = 1 / from[scale] + 1 / to[scale] -- by how much one unit narrows the gap
   local ideal = gap / effect
   local most = (2 * gap - (is_active and 0 or measure.tolerance)) / effect
+  if plan.plans_transfers then
+    most = math.min(most, gap * to[scale]) -- A later goal would reverse a transfer that raises the higher level.
+  end
   local least_gain = GAIN * ideal
   if measure.is_secondary then
     least_gain = GAIN * math.min(ideal, given[#given].value / 4)
@@ -179,10 +182,10 @@ local function bring_in(plan, measure, members, is_fullest)
     local from = members[is_fullest and 1 or #members - distance]
     local to = members[is_fullest and 1 + distance or #members]
     local least_gap = measure.tolerance
-    if obstacle == SIZES then
+    if obstacle == SIZES and plan.plans_transfers then
       least_gap = measure.tolerance / 4
-    elseif measure.is_secondary then
-      least_gap = measure.tolerance / 2
+    elseif obstacle == SIZES or measure.is_secondary then
+      least_gap = measure.tolerance / 2 -- A later goal may open a gap this wide, and would open it again.
     end
     charge(plan.budget, 50)
     if from[field] / from[scale] - to[field] / to[scale] <= least_gap or tried == PARTNERS or plan.budget.work <= 0 then

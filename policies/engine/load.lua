@@ -294,10 +294,6 @@ local function new_replica_measure(plan, sum, pool, widening)
     if may_be_drift(exchange.p, from, to) or has_doubt(plan, sum, from, to, least_gap() / 2) then
       return obstacles.SIZES
     end
-    -- The goal for the counts may open a gap this narrow. An exchange keeps the counts, but it would reverse a move.
-    if not exchange.back and from[field] / from[scale] - to[field] / to[scale] <= tolerance / 2 then
-      return obstacles.SIZES
-    end
     local move = { p = exchange.p, from = from, to = to, reason = measure.describe(from, to) }
     return move_or_exchange(plan, move, exchange.back)
   end

@@ -252,19 +252,20 @@ local function may_cross_sites(plan, pool, site_means)
   return false
 end
 
----If the sites are far apart, no member is near the pool's mean. A member that has given a heavy partition to a new one
----could then give it no light ones, although it has far more replicas. That must not end the rest of a fleet, though.
----Nor may load be able to cross between the sites, because it would send those light partitions round in a circle.
----@type fun(plan: engine.Plan, summary: engine.Summary, from: engine.Member, to: engine.Member): boolean
-local function is_filling(plan, summary, from, to)
-  local has_far_more = from.replicas / from.size > (1 + plan.options.tolerance) * to.replicas / to.size
-  if plan.is_resting ~= false or not has_far_more then
-    return false
-  end
+---A later goal may use a site's mean only if no load can cross to a lower site. Partitions would otherwise circle.
+---@type fun(plan: engine.Plan, summary: engine.Summary, pool: engine.Pool): boolean
+local function keeps_site_means(plan, summary, pool)
   if summary.may_cross_sites == nil then
-    summary.may_cross_sites = may_cross_sites(plan, plan.pool_of[to.pool], summary.site_means)
+    summary.may_cross_sites = may_cross_sites(plan, pool, summary.site_means)
   end
   return not summary.may_cross_sites
+end
+
+---If the sites are far apart, no member is near the pool's mean. A member that has given a heavy partition to a new one
+---could then give it no light ones, although it has far more replicas. That must not end the rest of a fleet, though.
+---@type fun(plan: engine.Plan, from: engine.Member, to: engine.Member): boolean
+local function is_filling(plan, from, to)
+  return plan.is_resting == false and from.replicas / from.size > (1 + plan.options.tolerance) * to.replicas / to.size
 end
 
 ---Returns the most that a later goal may shift: downhill, or within half of the tolerance around the mean. Noise would
@@ -288,7 +289,7 @@ function sums.find_limit(plan, sum, from, to)
       margin = margin + summary.worker_noise / 2
     end
   end
-  if plan.goal.metric or is_filling(plan, summary, from, to) then
+  if (plan.goal.metric or is_filling(plan, from, to)) and keeps_site_means(plan, summary, pool) then
     mean = sums.find_local_mean(summary, from, to)
   end
   local downhill = (gap - margin / 2) * math.min(from_scale, to_scale)

@@ -238,12 +238,30 @@ static void test_kit_evicts_like_the_controller(void **state)
 	run_cases(state, "evictions");
 }
 
+/* A trial on a server holds up the leader's passes, so a slow policy must not get another pass after the deadline. */
+static void test_trial_starts_no_pass_after_its_deadline(void **state)
+{
+	static const char pass[] = "local veena = require 'veena.spec'\n"
+				   "veena.try(veena.shipped('rebalance'), veena.cluster{ members = { 'a' } })";
+	lua_State *L = luaL_newstate();
+	(void)state;
+	luaL_openlibs(L);
+	luaL_requiref(L, "veena.spec", luaopen_veena_spec, 0);
+
+	spec_set_deadline(L, clock_mono_ms() + 3600 * 1000, "too late");
+	assert_int_equal(luaL_dostring(L, pass), LUA_OK);
+	spec_set_deadline(L, clock_mono_ms() - 1, "too late");
+	assert_int_not_equal(luaL_dostring(L, pass), LUA_OK);
+	assert_string_equal(lua_tostring(L, -1), "too late");
+	lua_close(L);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		TEST(test_kit_and_controllers_agree),      TEST(test_copy_reads_like_the_live_view),
 		TEST(test_fallback_keeps_parameters),      TEST(test_scan_waits_for_one_budget),
-		TEST(test_kit_evicts_like_the_controller),
+		TEST(test_kit_evicts_like_the_controller), TEST(test_trial_starts_no_pass_after_its_deadline),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

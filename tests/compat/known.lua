@@ -1,12 +1,20 @@
 -- The accepted differences from each release, as Lua patterns with their reason. Any other difference fails a test.
 --
 -- A release's own test is excused only for the expected failure: `failure` is a part of its message, as plain text. A
--- release's files never change, so a line number identifies one assertion.
+-- release's files never change, so a line number identifies one assertion. If an assertion can also fail for another
+-- reason, `detail` is a part of the message's further lines.
 
 local NEW_KIND = "0.4.0 added this policy kind, and the changelog tells strict clients to expect it"
 local WORKERS = "only once the cluster has workers or their grant, and the changelog tells strict clients to expect it"
 local PATCHES = "only for a request with the new parameter changes=true"
 local NEW_SETTING = "it compares the kit's settings with that release's manual, and 0.8.0 added max_copy_rate"
+-- Some seeds draw a topic with skewed leaders. spec/layout_spec.lua checks the reason for each of these transfers.
+local SKEWED_LEADERS = {
+	test = "^an upgrade plans no change in a fleet",
+	failure = "layout_spec.lua:332: ",
+	detail = "[1] = { }\n#  *[2] = ", -- The list of moves is empty, and only the number of leader changes differs.
+	reason = "since 0.7.0 an upgraded leader spreads a skewed topic's leaders, as that release's changelog says",
+}
 
 local DIFFERENCES = {
 	["0.1.0"] = {
@@ -116,11 +124,13 @@ local DIFFERENCES = {
 			{ test = "^a slow broker is not excused by a hot broker",
 				failure = "liveness_spec.lua:180: ",
 				reason = "since 0.6.0 a busy spell exempts a broker only while it lasts" },
+			SKEWED_LEADERS,
 		},
 	},
 	["0.6.0"] = {
 		specs = {
 			{ test = "^the editor definitions list the settings", failure = "definitions_spec.lua:96: ", reason = NEW_SETTING },
+			SKEWED_LEADERS,
 		},
 	},
 	["0.7.0"] = {
@@ -145,9 +155,10 @@ function known.unexplained(version, subject, found)
 	return rest
 end
 
-function known.is_expected_failure(version, test, message)
+function known.is_expected_failure(version, test, message, details)
 	for _, entry in ipairs((DIFFERENCES[version] or {}).specs or {}) do
-		if test:find(entry.test) and message:find(entry.failure, 1, true) then return true end
+		local has_detail = details:find(entry.detail or "", 1, true)
+		if test:find(entry.test) and message:find(entry.failure, 1, true) and has_detail then return true end
 	end
 	return false
 end

@@ -25,7 +25,8 @@ local function failures(specs)
 	assert(report:find("\n1%.%.[1-9]"), report)
 	for name, rest in ("\n" .. report):gmatch("\nnot ok %d+ %- ([^\n]*)()") do
 		local message = report:match("^\n#[^\n]*\n# Failure message: ([^\n]*)", rest - 1) or ""
-		if not known.is_expected_failure(release.version, name, message) then table.insert(failed, name) end
+		local details = report:match("^(.-)\n[^#]", rest) or ""
+		if not known.is_expected_failure(release.version, name, message, details) then table.insert(failed, name) end
 	end
 	return failed, report
 end

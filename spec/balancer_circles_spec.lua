@@ -71,3 +71,63 @@ describe("a small fleet with tiny and huge partitions", function()
     return { layout = veena.shipped("layout", { leader_metric = "rate" }) }
   end)
 end)
+
+-- Returns the difference between the highest and the lowest sum of the number, as a fraction of the mean.
+local function spread_of(description, c, metric)
+  local sums = {}
+  for _, a in ipairs(description.assignments) do
+    local now = c:assignment(a.topic, a.partition)
+    for _, replica in ipairs(now.replicas or { { id = now.owner_id } }) do
+      sums[replica.id] = (sums[replica.id] or 0) + a.stats[metric]
+    end
+  end
+  local least, most, total = math.huge, 0, 0
+  for _, m in ipairs(description.members) do
+    local sum = sums[m.id] or 0
+    least, most, total = math.min(least, sum), math.max(most, sum), total + sum
+  end
+  return (most - least) / (total / #description.members)
+end
+
+describe("a further metric", function()
+  local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "rate" }) }
+
+  -- In the first two fleets the rate is in light partitions, and in the third the racks are far apart.
+  for _, seed in ipairs { 59, 91, 156 } do
+    it("gets within the tolerance, seed " .. seed, function()
+      local description, d = draw_fleet(seed)
+      add_rates(description, d)
+      local _, c = veena.simulate(policies, veena.cluster(description), { passes = 300 })
+      assert.near(0, spread_of(description, c, "rate"), 0.1)
+    end)
+  end
+
+  it("moves nothing in unequal racks that 0.7.0 has brought to rest", function()
+    local description = { members = {}, assignments = {}, topics = { { name = "t1", partitions = 3, replicas = 1 },
+      { name = "t2", partitions = 3, replicas = 1 }, { name = "t3", partitions = 12, replicas = 3 } } }
+    for i, rack in ipairs { "r1", "r2", "r0", "r2", "r1", "r0", "r1" } do
+      description.members[i] = { id = "m" .. i, tags = { rack = rack }, stats = { bytes = 0 } }
+    end
+    -- Each partition has its megabytes, its rate, and the numbers of its members.
+    local topics = {
+      { { 13, 125, 3 }, { 13, 171, 6 }, { 14, 160, 3 } },
+      { { 304, 3538, 2 }, { 485, 5061, 1 }, { 554, 4529, 7 } },
+      { { 90, 826, 4, 6, 1 }, { 108, 922, 5, 6, 4 }, { 141, 906, 1, 2, 6 }, { 93, 1095, 2, 3, 5 },
+        { 109, 1008, 7, 3, 4 }, { 110, 734, 3, 4, 1 }, { 96, 1125, 4, 5, 6 }, { 103, 895, 5, 6, 4 },
+        { 127, 1119, 6, 2, 5 }, { 121, 955, 2, 3, 5 }, { 112, 957, 7, 3, 4 }, { 119, 1047, 3, 4, 5 } },
+    }
+    for i, partitions in ipairs(topics) do
+      for position, p in ipairs(partitions) do
+        local bytes, ids = p[1] * 1000000, {}
+        for k = 3, #p do
+          local m = description.members[p[k]]
+          m.stats.bytes = m.stats.bytes + bytes
+          table.insert(ids, m.id)
+        end
+        table.insert(description.assignments, { topic = "t" .. i, partition = position - 1, owner_id = ids[1],
+          replicas = ids[2] and ids, stats = { bytes = bytes, rate = p[2] } })
+      end
+    end
+    assert.same({}, veena.simulate(policies, veena.cluster(description)).moves)
+  end)
+end)

@@ -66,6 +66,8 @@ end
 ---from a member that still has too many. Light partitions are left to it, because a member that is to shed load through
 ---them gives more than its share, and needs replicas back. And a partition should not take its member far below the
 ---mean load, from where the member could give only empty ones.
+---
+---A further metric comes before the counts, and could not take the light partitions from a member that has kept them all.
 ---@param plan engine.Plan
 ---@param measure engine.SumMeasure
 ---@param query engine.Query
@@ -77,7 +79,7 @@ local function pick_medium(plan, measure, query, least, most)
   local to = query.to
   local holdings = model.holdings(plan, from)
   local has_more = (from.singles + from.replicas) / from.weight > (to.singles + to.replicas) / to.weight
-  if not has_more or holdings.lacks_medium or query.looks then
+  if not has_more or holdings.lacks_medium or query.looks or plan.sums then
     return nil
   end
   local summary = measure.summary
@@ -277,7 +279,7 @@ local function new_replica_measure(plan, sum, pool, widening)
     end
     return from[field] / from[scale] - to[field] / to[scale] > least_gap()
   end
-  function measure.is_barred(from, to) return plan.keeps_sites and from.singles == 0 and from.barred[to.site] end
+  function measure.is_barred(from, to) return sums.is_barred(plan, from, to.site) end
   function measure.pick(query)
     if has_doubt(plan, sum, query.from, query.to, least_gap()) then
       return nil

@@ -1,6 +1,7 @@
 --!veena 2
 -- Sums a reported number over each member's replicas or leaderships, and says how uneven those sums may be.
 
+local budget = require "engine.budget"
 local clock = require "engine.clock"
 local fleet = require "engine.fleet"
 local obstacles = require "engine.obstacles"
@@ -25,6 +26,7 @@ local sums = {}
 ---@field tolerance number
 ---@field worker_noise number the part of the tolerance that is estimated from the workers' reports
 ---@field site_means table<any, number> empty unless the sites are too far apart to be evened out
+---@field site_gap number the difference between the highest and the lowest mean of a site
 ---@field may_cross_sites? boolean a replica might move to a site with a lower mean; set on first use
 
 sums.QUICK = 30000 -- replicas that can be read while a client or an election waits
@@ -229,7 +231,8 @@ function sums.summarize(plan, sum, pool)
   if site_gap <= tolerance / 2 then
     site_means = {}
   end
-  sum.summaries[pool] = { mean = mean, tolerance = tolerance, worker_noise = worker_noise, site_means = site_means }
+  sum.summaries[pool] = { mean = mean, tolerance = tolerance, worker_noise = worker_noise, site_means = site_means,
+    site_gap = site_gap }
   return sum.summaries[pool]
 end
 
@@ -239,26 +242,24 @@ function sums.find_local_mean(summary, from, to)
   return from.site == to.site and summary.site_means[to.site] or summary.mean
 end
 
+---Returns true if none of the member's replicas may move to the site.
+---@type fun(plan: engine.Plan, m: engine.Member, site: any): boolean?
+function sums.is_barred(plan, m, site)
+  return plan.keeps_sites and m.singles == 0 and m.barred[site]
+end
+
 ---@type fun(plan: engine.Plan, pool: engine.Pool, site_means: table<any, number>): boolean
 local function may_cross_sites(plan, pool, site_means)
   for _, m in ipairs(pool) do
+    local own_mean = site_means[m.site] or math.huge
     for site, mean in pairs(site_means) do
-      local is_barred = plan.keeps_sites and m.singles == 0 and (m.replicas == 0 or m.barred[site])
-      if not is_barred and mean < (site_means[m.site] or math.huge) then
+      budget.charge(plan.budget, 30)
+      if mean < own_mean and m.singles + m.replicas > 0 and not sums.is_barred(plan, m, site) then
         return true
       end
     end
   end
   return false
-end
-
----A later goal may use a site's mean only if no load can cross to a lower site. Partitions would otherwise circle.
----@type fun(plan: engine.Plan, summary: engine.Summary, pool: engine.Pool): boolean
-local function keeps_site_means(plan, summary, pool)
-  if summary.may_cross_sites == nil then
-    summary.may_cross_sites = may_cross_sites(plan, pool, summary.site_means)
-  end
-  return not summary.may_cross_sites
 end
 
 ---If the sites are far apart, no member is near the pool's mean. A member that has given a heavy partition to a new one
@@ -268,15 +269,38 @@ local function is_filling(plan, from, to)
   return plan.is_resting == false and from.replicas / from.size > (1 + plan.options.tolerance) * to.replicas / to.size
 end
 
+---Returns the means around which a later goal may lower `from` and raise `to`. A further metric may use the mean of
+---their site, and so may the counts while they fill a member.
+---
+---Load that crosses between the sites could send those partitions round in a circle. The counts then keep to the pool's
+---mean. A further metric keeps to both means, but only if the sites are within the tolerance: beyond it, the load has
+---not been able to cross, and no member is near the pool's mean.
+---@type fun(plan: engine.Plan, summary: engine.Summary, from: engine.Member, to: engine.Member): number, number
+local function find_means(plan, summary, from, to)
+  local mean = summary.mean
+  local local_mean = sums.find_local_mean(summary, from, to)
+  if local_mean == mean or not (plan.goal.metric or is_filling(plan, from, to)) then
+    return mean, mean
+  end
+  if summary.may_cross_sites == nil then
+    summary.may_cross_sites = may_cross_sites(plan, plan.pool_of[to.pool], summary.site_means)
+  end
+  if not summary.may_cross_sites or plan.goal.metric and summary.site_gap > summary.tolerance then
+    return local_mean, local_mean
+  elseif plan.goal.metric then
+    return math.max(mean, local_mean), math.min(mean, local_mean)
+  end
+  return mean, mean
+end
+
 ---Returns the most that a later goal may shift: downhill, or within half of the tolerance around the mean. Noise would
 ---reverse a move that merely swaps two members' loads, so downhill ends where they are level. A further metric keeps
----only a margin. It may use the mean of their site, and so may the counts while they fill a member.
+---only a margin.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member): number
 function sums.find_limit(plan, sum, from, to)
   local pool = plan.pool_of[to.pool]
   local summary = sum.summaries[pool] or sums.summarize(plan, sum, pool)
   local tolerance = summary.tolerance
-  local mean = summary.mean
   local from_sum = sum.is_secondary and sum.read(from) or from.load
   local from_scale = from[sum.scale]
   local to_sum = to[sum.field]
@@ -289,11 +313,10 @@ function sums.find_limit(plan, sum, from, to)
       margin = margin + summary.worker_noise / 2
     end
   end
-  if (plan.goal.metric or is_filling(plan, from, to)) and keeps_site_means(plan, summary, pool) then
-    mean = sums.find_local_mean(summary, from, to)
-  end
   local downhill = (gap - margin / 2) * math.min(from_scale, to_scale)
-  local near_mean = math.min(from_sum - (mean - tolerance / 4) * from_scale, (mean + tolerance / 4) * to_scale - to_sum)
+  local from_mean, to_mean = find_means(plan, summary, from, to)
+  local near_mean = math.min(from_sum - (from_mean - tolerance / 4) * from_scale,
+    (to_mean + tolerance / 4) * to_scale - to_sum)
   return math.max(0, downhill, near_mean)
 end
 

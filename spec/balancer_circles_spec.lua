@@ -72,6 +72,22 @@ describe("a small fleet with tiny and huge partitions", function()
   end)
 end)
 
+describe("a small fleet whose sizes vary by a percent", function()
+  for _, case in ipairs { { seed = 29 }, { seed = 32 }, { seed = 29, extra_metrics = "rate" },
+    { seed = 41, extra_metrics = "rate" } } do
+    it(("stays at rest, seed %d, further metric %s"):format(case.seed, case.extra_metrics or "none"), function()
+      local description, d = draw_fleet(case.seed)
+      if case.extra_metrics then add_rates(description, d) end
+      for _, m in ipairs(description.members) do m.features = { "load" } end
+      local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = case.extra_metrics }) }
+      local brokers = veena.brokers(veena.cluster(description), { seed = case.seed, size_noise = 0.01, copy_rate = 2e9 })
+      local hour = { quiet_s = 3600, limit_s = 3600 }
+      assert(#brokers:settle(policies, hour).moves > 0)
+      assert.equal(0, #brokers:settle(policies, hour).moves)
+    end)
+  end
+end)
+
 -- Returns the difference between the highest and the lowest sum of the number, as a fraction of the mean.
 local function spread_of(description, c, metric)
   local sums = {}

@@ -9,6 +9,7 @@ local clock = {}
 
 local GOLDEN_RATIO = 0x9e3779b97f4a7c15
 local ACTIVE_S = 30
+local SETTLE_S = 600
 
 -- ---- timers ----
 
@@ -36,6 +37,12 @@ end
 ---@type fun(plan: engine.Plan, totals: engine.Survey): boolean
 function clock.has_just_moved(plan, totals)
   return clock.is_recent(plan, totals.moved_at, ACTIVE_S)
+end
+
+---A partition that has moved recently is not moved again for a small gain.
+---@type fun(plan: engine.Plan, p: engine.Partition): boolean
+function clock.has_moved_recently(plan, p)
+  return clock.is_recent(plan, p.record.moved_at, SETTLE_S)
 end
 
 ---@type fun(plan: engine.Plan, deadline: number): boolean

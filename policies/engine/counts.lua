@@ -17,10 +17,9 @@ local survey = require "engine.survey"
 
 local counts = {}
 
-local SETTLE_S = 600 -- A partition that moved this recently is not moved again just to spread its topic.
-local WIDENING = 4   -- the factor between two bounds on the load
-local FOLLOWING = 3  -- moves for the load that may follow each move in flight, one for each replica
-local THIN = 8       -- slices from which a search of one is worth trying before that of a whole member
+local WIDENING = 4  -- the factor between two bounds on the load
+local FOLLOWING = 3 -- moves for the load that may follow each move in flight, one for each replica
+local THIN = 8      -- slices from which a search of one is worth trying before that of a whole member
 
 ---Where placement follows the disks, a large member has more on purpose. It may also keep one replica beyond its share,
 ---because each topic is rounded by itself.
@@ -217,7 +216,7 @@ end
 local function query_settled(plan, topic, from, to)
   ---@type fun(p: engine.Partition): boolean
   local function fits(p)
-    if clock.is_recent(plan, p.record.moved_at, SETTLE_S) then
+    if clock.has_moved_recently(plan, p) then
       outcome.wait(plan, "recent_moves", topic)
       return false
     end

@@ -264,13 +264,23 @@ local function new_replica_measure(plan, sum, pool, widening)
   function measure.is_noisy(p) return noise.affects(sum, p) end
   ---A rest ends only with a change between two members that clearly differ. That also rules out the close pairs that
   ---exchanges.lua tries beside a member that cannot be helped.
+  ---
+  ---While the fleet is balancing, later goals may open a gap of sizes right up to where this goal starts again. Any
+  ---change in the sizes would then send their partitions back, and keep the fleet balancing for ever.
   ---@type fun(p: engine.Partition, from: engine.Member, to: engine.Member): boolean
   local function may_be_drift(p, from, to)
-    if not noise.affects(sum, p) or is_balancing(plan, sum) then
+    local is_active = is_balancing(plan, sum)
+    local is_suspect
+    if is_active then
+      is_suspect = sum.metric == "bytes" and clock.has_moved_recently(plan, p)
+    else
+      is_suspect = noise.affects(sum, p)
+    end
+    if not is_suspect then
       return false
     end
     local gap = from[field] / from[scale] - to[field] / to[scale]
-    return gap <= least_gap() + noise.find_gap_margin(plan, sum, from, to, false)
+    return gap <= least_gap() + noise.find_gap_margin(plan, sum, from, to, is_active)
   end
   function measure.is_active() return is_balancing(plan, sum) end
   function measure.is_uneven(from, to)
@@ -360,6 +370,15 @@ local function find_guess_margin(plan, sum, from, to)
   return (gap - find_certain_gap(plan, from, to)) * to.size
 end
 
+---The same for sizes, which have no average to show whether they vary. They keep a margin only in a fleet at rest.
+---@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member): number
+local function find_size_margin(plan, sum, from, to)
+  if sum.metric ~= "bytes" or is_balancing(plan, sum) then
+    return 0
+  end
+  return noise.find_gap_margin(plan, sum, from, to, false) * math.min(from[sum.scale], to[sum.scale])
+end
+
 ---Members carry their share of a reported number. Without reports, the goal does nothing.
 ---@type fun(plan: engine.Plan, goal: engine.Goal)
 function load.load(plan, goal)
@@ -386,7 +405,7 @@ function load.load(plan, goal)
       end
     end
     if net > 0 and IS_LATER_BALANCE[plan.goal.balances] and plan.goal ~= goal then
-      net = net + find_guess_margin(plan, sum, from, to)
+      net = net + find_guess_margin(plan, sum, from, to) + find_size_margin(plan, sum, from, to)
     end
     return net <= 0 or net <= sums.find_limit(plan, sum, from, to)
   end

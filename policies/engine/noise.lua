@@ -3,7 +3,7 @@
 --
 -- An average keeps drifting a little. A change that just fails a test now would therefore pass it sooner or later, and
 -- wake the whole balance. So a fleet at rest applies each test with a wider margin than it did while it was balancing.
--- Exact reports need no margin.
+-- Exact reports need no margin, but sizes always count as varying.
 
 local noise = {}
 

@@ -74,18 +74,39 @@ end)
 
 describe("a small fleet whose sizes vary by a percent", function()
   for _, case in ipairs { { seed = 29 }, { seed = 32 }, { seed = 29, extra_metrics = "rate" },
-    { seed = 41, extra_metrics = "rate" } } do
-    it(("stays at rest, seed %d, further metric %s"):format(case.seed, case.extra_metrics or "none"), function()
+    { seed = 41, extra_metrics = "rate" }, { seed = 46, extra_metrics = "rate" } } do
+    it(("rests for two hours, seed %d, further metric %s"):format(case.seed, case.extra_metrics or "none"), function()
       local description, d = draw_fleet(case.seed)
       if case.extra_metrics then add_rates(description, d) end
       for _, m in ipairs(description.members) do m.features = { "load" } end
       local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = case.extra_metrics }) }
-      local brokers = veena.brokers(veena.cluster(description), { seed = case.seed, size_noise = 0.01, copy_rate = 2e9 })
-      local hour = { quiet_s = 3600, limit_s = 3600 }
-      assert(#brokers:settle(policies, hour).moves > 0)
-      assert.equal(0, #brokers:settle(policies, hour).moves)
+      local options = { seed = case.seed, size_noise = 0.01, copy_rate = 2e9 }
+      local brokers = veena.brokers(veena.cluster(description), options)
+      -- A partition that has never moved may end the first rest.
+      local report = brokers:settle(policies, { quiet_s = 2 * 3600, limit_s = 6 * 3600 })
+      assert(report.converged, ("no rest after %d moves: %s"):format(#report.moves, report.reason))
     end)
   end
+
+  it("still spreads a small topic that only half of its brokers have", function()
+    local description = { members = {}, assignments = {},
+      topics = { { name = "log", partitions = 6, replicas = 3 }, { name = "small", partitions = 24, replicas = 3 } } }
+    for i = 1, 6 do
+      description.members[i] = { id = "m" .. i, tags = { rack = "r" .. i % 3 }, stats = { bytes = 3e10 } }
+    end
+    for _, t in ipairs { { "log", 6, 6, 1e10 }, { "small", 24, 3, 1e6 } } do
+      local topic, partitions, brokers, bytes = table.unpack(t)
+      for number = 0, partitions - 1 do
+        local ids = {}
+        for k = 1, 3 do ids[k] = "m" .. (number + k) % brokers + 1 end
+        table.insert(description.assignments,
+          { topic = topic, partition = number, owner_id = ids[1], replicas = ids, stats = { bytes = bytes } })
+      end
+    end
+    for _, m in ipairs(veena.simulate({}, veena.cluster(description)).after.members) do
+      assert.equal(15, m.replicas)
+    end
+  end)
 end)
 
 -- Returns the difference between the highest and the lowest sum of the number, as a fraction of the mean.

@@ -67,7 +67,7 @@ end
 ---them gives more than its share, and needs replicas back. And a partition should not take its member far below the
 ---mean load, from where the member could give only empty ones.
 ---
----A further metric comes before the counts, and could not take the light partitions from a member that has kept them all.
+---A further metric comes before the counts, and cannot take the light partitions from a member that has kept them.
 ---@param plan engine.Plan
 ---@param measure engine.SumMeasure
 ---@param query engine.Query
@@ -371,9 +371,10 @@ local function find_guess_margin(plan, sum, from, to)
 end
 
 ---The same for sizes, which have no average to show whether they vary. They keep a margin only in a fleet at rest.
----@type fun(plan: engine.Plan, sum: engine.Sum, from: engine.Member, to: engine.Member): number
-local function find_size_margin(plan, sum, from, to)
-  if sum.metric ~= "bytes" or is_balancing(plan, sum) then
+---It can exceed the whole limit, so a partition that has never moved is exempt: it can end a rest only once.
+---@type fun(plan: engine.Plan, sum: engine.Sum, p: engine.Partition, from: engine.Member, to: engine.Member): number
+local function find_size_margin(plan, sum, p, from, to)
+  if sum.metric ~= "bytes" or not p.record.moved_at or is_balancing(plan, sum) then
     return 0
   end
   return noise.find_gap_margin(plan, sum, from, to, false) * math.min(from[sum.scale], to[sum.scale])
@@ -405,7 +406,7 @@ function load.load(plan, goal)
       end
     end
     if net > 0 and IS_LATER_BALANCE[plan.goal.balances] and plan.goal ~= goal then
-      net = net + find_guess_margin(plan, sum, from, to) + find_size_margin(plan, sum, from, to)
+      net = net + find_guess_margin(plan, sum, from, to) + find_size_margin(plan, sum, p, from, to)
     end
     return net <= 0 or net <= sums.find_limit(plan, sum, from, to)
   end

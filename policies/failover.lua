@@ -36,7 +36,7 @@ local LAST_RESORT = {
 }
 
 -- One run elects many leaders on the same view, so the setting and each member are read once.
-local view, members, versions, wait, ranking
+local view, members, versions, wait, overdue_s, ranking
 
 local function member(cluster, id)
   local m = members[id]
@@ -65,6 +65,13 @@ local function is_demoted(m)
   return m.withheld ~= nil and m.withheld.leadership
 end
 
+-- When all brokers lose the servers, they fall silent one after another. A leader that needs no lease still serves,
+-- so its clients must not be sent to a successor that may never learn of its election.
+local function may_be_cut_off(cluster, assignment, m)
+  local topic = m.silent_s >= overdue_s and assignment.topic and cluster:topic(assignment.topic)
+  return topic and topic.write_without_lease
+end
+
 -- Returns the best replica that `fits` accepts and whose member has a recent heartbeat, or nil. With `early`, the
 -- replica must be one that need not wait for the leader's lease.
 local function best(cluster, assignment, fits, early)
@@ -73,7 +80,7 @@ local function best(cluster, assignment, fits, early)
     local replica = replicas[i]
     local m = replica.id ~= assignment.owner_id and fits(replica) and (replica.early or not early) and
       member(cluster, replica.id)
-    if m and m.status == "alive" and m.silent_s < wait then
+    if m and m.status == "alive" and m.silent_s < wait and not may_be_cut_off(cluster, assignment, m) then
       local rank = m.maintenance and 4 or m.draining and 3 or is_demoted(m) and 2 or m.placeable and 0 or 1
       local leads = cluster:counts(m.id).leads
       local newer = chosen and rank < 2 and lowest < 2 and versions[replica.id] - version or 0
@@ -157,6 +164,7 @@ function failover.elect(cluster, assignment, options)
   if view ~= cluster then
     members, versions = {}, {}
     view, wait, ranking = cluster, cluster:setting("failover_after_s"), read_ranking(cluster, options)
+    overdue_s = math.min(wait, cluster:setting("dead_after_s")) / 2
   end
   local next_leader, reason = choose(cluster, assignment)
   if next_leader and ranking then

@@ -113,6 +113,20 @@ describe("failover", function()
     assert.equal("a may come back within 10 s", reason)
   end)
 
+  it("skips a successor that is falling silent too, if the leader needs no lease", function()
+    local function successor(b_silent_s, c_silent_s, write_without_lease, settings)
+      local c = veena.cluster{ settings = settings,
+        members = { gone, { id = "b", silent_s = b_silent_s }, { id = "c", silent_s = c_silent_s } },
+        topics = { { name = "t", partitions = 1, replicas = 3, write_without_lease = write_without_lease } },
+        assignments = { { topic = "t", partition = 0, owner_id = "a", replicas = { "a", "b", "c" } } } }
+      return (failover.elect(c, c:assignment("t", 0)))
+    end
+    assert.is_nil(successor(7, 7, true))
+    assert.equal("c", successor(7, 4, true))
+    assert.equal("b", successor(7, 7, false))
+    assert.is_nil(successor(21, 21, true, { failover_after_s = 60, dead_after_s = 30 }))
+  end)
+
   it("prefers in-sync, then eligible, then lagging replicas, and then the best log", function()
     for _, case in ipairs{
       { { eligible = true }, {} },

@@ -88,11 +88,13 @@ describe("a small fleet whose sizes vary by a percent", function()
     end)
   end
 
-  it("still spreads a small topic that only half of its brokers have", function()
+  -- Half of the brokers have all of a small topic, and a huge one is even.
+  local function assert_spreads(params, moved_at)
     local description = { members = {}, assignments = {},
       topics = { { name = "log", partitions = 6, replicas = 3 }, { name = "small", partitions = 24, replicas = 3 } } }
     for i = 1, 6 do
-      description.members[i] = { id = "m" .. i, tags = { rack = "r" .. i % 3 }, stats = { bytes = 3e10 } }
+      description.members[i] = { id = "m" .. i, tags = { rack = "r" .. i % 3 }, features = { "load" },
+        stats = { bytes = 3e10 } }
     end
     for _, t in ipairs { { "log", 6, 6, 1e10 }, { "small", 24, 3, 1e6 } } do
       local topic, partitions, brokers, bytes = table.unpack(t)
@@ -100,13 +102,20 @@ describe("a small fleet whose sizes vary by a percent", function()
         local ids = {}
         for k = 1, 3 do ids[k] = "m" .. (number + k) % brokers + 1 end
         table.insert(description.assignments,
-          { topic = topic, partition = number, owner_id = ids[1], replicas = ids, stats = { bytes = bytes } })
+          { topic = topic, partition = number, owner_id = ids[1], replicas = ids, moved_at = moved_at,
+            stats = { bytes = bytes } })
       end
     end
-    for _, m in ipairs(veena.simulate({}, veena.cluster(description)).after.members) do
+    local brokers = veena.brokers(veena.cluster(description), { size_noise = 0.01 })
+    brokers:run({ rebalance = veena.shipped("rebalance", params) }, 3600)
+    for _, m in ipairs(veena.score(brokers.cluster).members) do
       assert.equal(15, m.replicas)
     end
-  end)
+  end
+
+  it("spreads a new topic", function() assert_spreads({}) end)
+  it("spreads a topic that has moved before", function() assert_spreads({}, 1000) end)
+  it("spreads a topic despite a cooldown", function() assert_spreads({ cooldown_s = 300 }) end)
 end)
 
 -- Returns the difference between the highest and the lowest sum of the number, as a fraction of the mean.

@@ -29,6 +29,8 @@ local CANDIDATES = 48 -- partitions of each member to combine for a further metr
 -- just too tiny would otherwise end the rest as soon as its average drifts up.
 local TINY_MARGIN <const> = 2 / 3
 local LIGHT <const> = 1 / 8 -- of the mean partition's load
+-- A later goal may shift a quarter of the tolerance in an even fleet, and light partitions must still fit into that.
+local MOST_SIZE_MARGIN <const> = 3 / 16
 
 -- The goals that keep a margin against noise.
 local IS_LATER_BALANCE = { load = true, replicas = true, topics = true }
@@ -371,13 +373,16 @@ local function find_guess_margin(plan, sum, from, to)
 end
 
 ---The same for sizes, which have no average to show whether they vary. They keep a margin only in a fleet at rest.
----It can exceed the whole limit, so a partition that has never moved is exempt: it can end a rest only once.
+---A partition that has never moved is exempt, because it can end a rest only once. So is a fleet with a cooldown, which
+---rests between the moves of one balancing.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, p: engine.Partition, from: engine.Member, to: engine.Member): number
 local function find_size_margin(plan, sum, p, from, to)
-  if sum.metric ~= "bytes" or not p.record.moved_at or is_balancing(plan, sum) then
+  if sum.metric ~= "bytes" or not p.record.moved_at or plan.options.cooldown_s > 0 or is_balancing(plan, sum) then
     return 0
   end
-  return noise.find_gap_margin(plan, sum, from, to, false) * math.min(from[sum.scale], to[sum.scale])
+  local most = MOST_SIZE_MARGIN * sums.summarize(plan, sum, plan.pool_of[to.pool]).tolerance
+  local margin = math.min(most, noise.find_gap_margin(plan, sum, from, to, false))
+  return margin * math.min(from[sum.scale], to[sum.scale])
 end
 
 ---Members carry their share of a reported number. Without reports, the goal does nothing.

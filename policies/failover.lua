@@ -141,6 +141,16 @@ local function has_left(cluster, leader)
   return leader.kind == "server" and leader.status == "dead" and #servers > 0
 end
 
+-- Returns the member of a complete replica without a fault that was skipped only because it may be cut off.
+local function find_overdue(cluster, assignment)
+  for _, replica in ipairs(assignment.replicas or {}) do
+    local m = (replica.in_sync or replica.eligible) and not replica.fault and member(cluster, replica.id)
+    if m and m.status == "alive" and m.silent_s < wait and may_be_cut_off(cluster, assignment, m) then
+      return m
+    end
+  end
+end
+
 local function choose(cluster, assignment)
   local leader = member(cluster, assignment.owner_id)
   if leader and leader.silent_s < wait and not has_left(cluster, leader) then
@@ -153,6 +163,10 @@ local function choose(cluster, assignment)
   end
   local next_leader, reason = best_of(cluster, assignment, WORKING)
   if not next_leader then
+    local overdue = find_overdue(cluster, assignment)
+    if overdue then -- It sends a heartbeat or times out soon, so it is too early for a last resort.
+      return nil, overdue.id .. " could take over, but its heartbeat is overdue"
+    end
     next_leader, reason = best_of(cluster, assignment, LAST_RESORT)
   end
   return next_leader, reason or "no live replica is in sync"
@@ -164,7 +178,7 @@ function failover.elect(cluster, assignment, options)
   if view ~= cluster then
     members, versions = {}, {}
     view, wait, ranking = cluster, cluster:setting("failover_after_s"), read_ranking(cluster, options)
-    overdue_s = math.min(wait, cluster:setting("dead_after_s")) / 2
+    overdue_s = math.min(wait, cluster:setting("dead_after_s") or wait) / 2
   end
   local next_leader, reason = choose(cluster, assignment)
   if next_leader and ranking then

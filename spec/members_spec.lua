@@ -127,6 +127,18 @@ describe("failover", function()
     assert.is_nil(successor(21, 21, true, { failover_after_s = 60, dead_after_s = 30 }))
   end)
 
+  it("waits for such a successor before it elects a replica with a fault", function()
+    local function elect(b_silent_s)
+      local c = veena.cluster{ members = { gone, { id = "b", silent_s = b_silent_s }, "c" },
+        topics = { { name = "t", partitions = 1, replicas = 3, write_without_lease = true } },
+        assignments = { { topic = "t", partition = 0, owner_id = "a",
+          replicas = { "a", "b", { id = "c", fault = "failed" } } } } }
+      return { failover.elect(c, c:assignment("t", 0)) }
+    end
+    assert.same({ nil, "b could take over, but its heartbeat is overdue" }, elect(6))
+    assert.equal("c", elect(10)[1])
+  end)
+
   it("prefers in-sync, then eligible, then lagging replicas, and then the best log", function()
     for _, case in ipairs{
       { { eligible = true }, {} },

@@ -74,12 +74,13 @@ end)
 
 describe("a small fleet whose sizes vary by a percent", function()
   for _, case in ipairs { { seed = 29 }, { seed = 32 }, { seed = 29, extra_metrics = "rate" },
-    { seed = 41, extra_metrics = "rate" }, { seed = 46, extra_metrics = "rate" } } do
+    { seed = 41, extra_metrics = "rate" }, { seed = 46, extra_metrics = "rate" }, { seed = 8, cooldown_s = 300 } } do
     it(("rests for two hours, seed %d, further metric %s"):format(case.seed, case.extra_metrics or "none"), function()
       local description, d = draw_fleet(case.seed)
       if case.extra_metrics then add_rates(description, d) end
       for _, m in ipairs(description.members) do m.features = { "load" } end
-      local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = case.extra_metrics }) }
+      local params = { extra_metrics = case.extra_metrics, cooldown_s = case.cooldown_s }
+      local policies = { rebalance = veena.shipped("rebalance", params) }
       local options = { seed = case.seed, size_noise = 0.01, copy_rate = 2e9 }
       local brokers = veena.brokers(veena.cluster(description), options)
       -- A partition that has never moved may end the first rest.

@@ -373,11 +373,10 @@ local function find_guess_margin(plan, sum, from, to)
 end
 
 ---The same for sizes, which have no average to show whether they vary. They keep a margin only in a fleet at rest.
----A partition that has never moved is exempt, because it can end a rest only once. So is a fleet with a cooldown, which
----rests between the moves of one balancing.
+---A partition that has never moved is exempt, because it can end a rest only once.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, p: engine.Partition, from: engine.Member, to: engine.Member): number
 local function find_size_margin(plan, sum, p, from, to)
-  if sum.metric ~= "bytes" or not p.record.moved_at or plan.options.cooldown_s > 0 or is_balancing(plan, sum) then
+  if sum.metric ~= "bytes" or not p.record.moved_at or is_balancing(plan, sum) then
     return 0
   end
   local most = MOST_SIZE_MARGIN * sums.summarize(plan, sum, plan.pool_of[to.pool]).tolerance

@@ -54,6 +54,10 @@ describe("a fleet with steady loads", function()
     end)
   end
 
+  it("finishes a balance of workers that had to wait for a heavy shard's warm-up", function()
+    assert.equal("", describe_moves(watch_rest(fleets.draw(242), NOISE).moves))
+  end)
+
   it("fails the plain search if nothing is done", function()
     local moves = 0
     local transfers = 0

@@ -104,7 +104,11 @@ end
 ---@type fun(plan: engine.Plan, metric: string): boolean
 function sums.is_unfinished(plan, metric)
   local reports = count_young_reports(plan, metric, sums.WINDOW)
-  if reports < AVERAGED or reports >= sums.WINDOW then
+  local last = sums.WINDOW
+  if fleet.is_of_workers(plan) then -- Their tolerance narrows for longer, and a warm-up can take up the whole window.
+    last = SETTLED
+  end
+  if reports < AVERAGED or reports >= last then
     return false
   end
   return clock.now(plan) - plan.survey.moved_at < math.min(clock.leader_for_s(plan), REPORT_S * reports)

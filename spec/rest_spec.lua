@@ -121,6 +121,47 @@ describe("workers at rest with noisy reports", function()
   end)
 end)
 
+describe("workers with equal loads and unequal counts, after an election", function()
+  ---`stats` are each worker's own numbers.
+  local function start(params, stats)
+    local description = { topics = { { name = "jobs", partitions = 12 } }, assignments = {},
+      members = { { id = "w1", kind = "worker", stats = stats }, { id = "w2", kind = "worker", stats = stats } } }
+    for number = 0, 11 do
+      description.assignments[number + 1] = { topic = "jobs", partition = number,
+        owner_id = number < 4 and "w1" or "w2", stats = { cpu = number < 4 and 2 or 1 } }
+    end
+    local workers = veena.brokers(veena.cluster(description), { noise = NOISE })
+    workers:after{ seconds = HOUR_S }
+    workers:after{ leader = "n2" }
+    return workers, { rebalance = veena.shipped("rebalance", params) }
+  end
+
+  for _, parameter in ipairs{ "metric", "extra_metrics" } do
+    it("stay as they are under " .. parameter, function()
+      local workers, policies = start({ [parameter] = "cpu" }, { cpu = 8 })
+      assert.equal("", describe_moves(workers:run(policies, 2 * HOUR_S).moves))
+    end)
+
+    it(("stay so under %s if they report only their shards"):format(parameter), function()
+      local workers, policies = start{ [parameter] = "cpu" }
+      assert.equal("", describe_moves(workers:run(policies, 2 * HOUR_S).moves))
+    end)
+  end
+
+  it("give a new worker shards within a minute", function()
+    local workers, policies = start{ extra_metrics = "cpu" }
+    workers:with{ members = { { id = "w3", kind = "worker" } } }
+    workers:run(policies, 60)
+    assert.is_true(workers.cluster:holders("jobs").w3 >= 3)
+  end)
+
+  it("even out their counts within a minute if they are not balanced by load", function()
+    local workers, policies = start{}
+    workers:run(policies, 60)
+    assert.same({ w1 = 6, w2 = 6 }, workers.cluster:holders("jobs"))
+  end)
+end)
+
 describe("a tiny shard beside one that is too large to move", function()
   -- The gap is about 63 and the worker has two shards, so the least load that helps is about 3.1.
   ---Returns the shards that move. With `is_balancing`, the loads of the other workers change, and cause a move.

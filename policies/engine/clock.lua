@@ -39,6 +39,12 @@ function clock.has_just_moved(plan, totals)
   return clock.is_recent(plan, totals.moved_at, ACTIVE_S)
 end
 
+---This includes a rebalance that was under way at the election.
+---@type fun(plan: engine.Plan, totals: engine.Survey): boolean
+function clock.has_moved_since_election(plan, totals)
+  return clock.is_recent(plan, totals.moved_at, plan.cluster.leader_for_s + ACTIVE_S)
+end
+
 ---A partition that has moved recently is not moved again for a small gain.
 ---@type fun(plan: engine.Plan, p: engine.Partition): boolean
 function clock.has_moved_recently(plan, p)

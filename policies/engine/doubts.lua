@@ -9,8 +9,7 @@ local sums = require "engine.sums"
 
 local doubts = {}
 
--- A start, the 150 s for which the leader keeps a moved shard's average, and the three reports that restart it.
-local WARM_UP_S = 210
+local WARM_UP_S = sums.WARM_UP_S
 
 ---Returns the load of the worker's shards that have moved recently. In a young group, their averages may be those of a
 ---warm-up: of their first start, or of one that was under way at an election.

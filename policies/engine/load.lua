@@ -326,7 +326,13 @@ local function even_replicas(plan, sum)
   end
   local widening = sums.widening(plan, sum.metric)
   sum.is_unfinished = sums.is_unfinished(plan, sum.metric)
-  local pools = (sum.is_secondary or is_reported) and plan.pools or {}
+  sum.rests_since_election = sums.rests_since_election(plan, sum.metric)
+  -- Workers do not declare that they report, so a new Raft leader cannot tell which reports are still missing.
+  local may_lack_reports = sum.rests_since_election and clock.is_new_leader(plan, fleet.REPORT_S)
+  local pools = {}
+  if (sum.is_secondary or is_reported) and not may_lack_reports then
+    pools = plan.pools
+  end
   for pool in search.rotate(plan, pools) do
     even.move(plan, pool, new_replica_measure(plan, sum, pool, widening))
   end
@@ -399,6 +405,10 @@ function load.load(plan, goal)
   }
   goal.cause = "balance"
   function goal.accepts(_, p, from, to, back)
+    local is_later_balance = IS_LATER_BALANCE[plan.goal.balances] and plan.goal ~= goal
+    if is_later_balance and sum.rests_since_election then
+      return false
+    end
     local net = value_of(p) - (back and value_of(back) or 0)
     if p.record.smoothed and noise.affects(sum, p) and IS_LATER_BALANCE[plan.goal.balances] then
       if plan.goal ~= goal then
@@ -409,7 +419,7 @@ function load.load(plan, goal)
         net = net + find_noise_margin(plan, sum, from, to)
       end
     end
-    if net > 0 and IS_LATER_BALANCE[plan.goal.balances] and plan.goal ~= goal then
+    if net > 0 and is_later_balance then
       net = net + find_guess_margin(plan, sum, from, to) + find_size_margin(plan, sum, p, from, to)
     end
     return net <= 0 or net <= sums.find_limit(plan, sum, from, to)

@@ -17,6 +17,7 @@ local sums = {}
 ---@field read fun(m: engine.Member): number returns the member's sum, after reading the stored part if need be
 ---@field is_secondary? boolean it is not the sum of `metric` over the replicas, which the survey has
 ---@field is_unfinished? boolean see sums.is_unfinished
+---@field rests_since_election? boolean see sums.rests_since_election
 ---@field squares table<engine.Member, number> see noise.lua
 ---@field doubts? fun(from: engine.Member, to: engine.Member, least_gap: number): boolean see doubts.lua
 ---@field summaries table<table, engine.Summary> by pool
@@ -31,6 +32,8 @@ local sums = {}
 
 sums.QUICK = 30000 -- replicas that can be read while a client or an election waits
 sums.WINDOW = 40   -- reports that a full average covers
+-- A start, the 150 s for which the leader keeps a moved shard's average, and the three reports that restart it.
+sums.WARM_UP_S = 210
 
 local AVERAGED = 20 -- reports after which the average of a rate is steady
 local SAMPLED = 6   -- reports before which nothing shows how noisy a worker is
@@ -105,13 +108,33 @@ end
 function sums.is_unfinished(plan, metric)
   local reports = count_young_reports(plan, metric, sums.WINDOW)
   local last = sums.WINDOW
-  if fleet.is_of_workers(plan) then -- Their tolerance narrows for longer, and a warm-up can take up the whole window.
-    last = SETTLED
+  if fleet.is_of_workers(plan) and clock.is_recent(plan, plan.survey.moved_at, sums.WARM_UP_S) then
+    last = SETTLED -- A wait for a warm-up can outlast the window.
   end
   if reports < AVERAGED or reports >= last then
     return false
   end
   return clock.now(plan) - plan.survey.moved_at < math.min(clock.leader_for_s(plan), REPORT_S * reports)
+end
+
+---Returns true if a group of workers was at rest at the election, and the new Raft leader does not know its loads well
+---yet. A later goal would undo the balance by this number meanwhile. A worker without shards ends that rest.
+---@type fun(plan: engine.Plan, metric: string): boolean
+function sums.rests_since_election(plan, metric)
+  if metric == "bytes" or not (fleet.is_of_workers(plan) and clock.is_new_leader(plan, REPORT_S * SETTLED)) then
+    return false
+  end
+  local reports = sums.count_reports(plan)
+  local sends_no_reports = reports == 0 and not clock.is_new_leader(plan, REPORT_S)
+  if reports >= SETTLED or sends_no_reports or plan.slots.moving > 0 then
+    return false
+  end
+  for _, m in ipairs(plan.eligible) do
+    if m.singles == 0 and not m.has_zero_weight then
+      return false
+    end
+  end
+  return not clock.has_moved_since_election(plan, plan.survey)
 end
 
 ---Returns the factor by which the tolerance is wider while the averages are young. An election restarts them, and a new

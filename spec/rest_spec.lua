@@ -155,6 +155,13 @@ describe("workers with equal loads and unequal counts, after an election", funct
     assert.is_true(workers.cluster:holders("jobs").w3 >= 3)
   end)
 
+  it("do so too if a placement has already given it some", function()
+    local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 8 })
+    local joined = { id = "w1", kind = "worker", stats = { cpu = 8 }, status_since = workers.cluster.now }
+    workers:with{ members = { joined } }
+    assert.is_not_nil(workers:run(policies, 60).moves[1])
+  end)
+
   it("even out their counts within a minute if they are not balanced by load", function()
     local workers, policies = start{}
     workers:run(policies, 60)

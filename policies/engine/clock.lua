@@ -39,10 +39,10 @@ function clock.has_just_moved(plan, totals)
   return clock.is_recent(plan, totals.moved_at, ACTIVE_S)
 end
 
----This includes a rebalance that was under way at the election.
----@type fun(plan: engine.Plan, totals: engine.Survey): boolean
-function clock.has_moved_since_election(plan, totals)
-  return clock.is_recent(plan, totals.moved_at, plan.cluster.leader_for_s + ACTIVE_S)
+---This includes an event just before the election, for which the rebalance may still have been under way.
+---@type fun(plan: engine.Plan, at: number?): boolean
+function clock.is_since_election(plan, at)
+  return clock.is_recent(plan, at, plan.cluster.leader_for_s + ACTIVE_S)
 end
 
 ---A partition that has moved recently is not moved again for a small gain.

@@ -118,7 +118,7 @@ function sums.is_unfinished(plan, metric)
 end
 
 ---Returns true if a group of workers was at rest at the election, and the new Raft leader does not know its loads well
----yet. A later goal would undo the balance by this number meanwhile. A worker without shards ends that rest.
+---yet. A later goal would undo the balance by this number meanwhile. A new or empty worker ends that rest.
 ---@type fun(plan: engine.Plan, metric: string): boolean
 function sums.rests_since_election(plan, metric)
   if metric == "bytes" or not (fleet.is_of_workers(plan) and clock.is_new_leader(plan, REPORT_S * SETTLED)) then
@@ -126,15 +126,17 @@ function sums.rests_since_election(plan, metric)
   end
   local reports = sums.count_reports(plan)
   local sends_no_reports = reports == 0 and not clock.is_new_leader(plan, REPORT_S)
-  if reports >= SETTLED or sends_no_reports or plan.slots.moving > 0 then
+  local has_moved = plan.slots.moving > 0 or clock.is_since_election(plan, plan.survey.moved_at)
+  if reports >= SETTLED or sends_no_reports or has_moved then
     return false
   end
   for _, m in ipairs(plan.eligible) do
-    if m.singles == 0 and not m.has_zero_weight then
+    local is_empty = m.singles == 0 and not m.has_zero_weight
+    if is_empty or clock.is_since_election(plan, plan.cluster:member(m.id).status_since) then
       return false
     end
   end
-  return not clock.has_moved_since_election(plan, plan.survey)
+  return true
 end
 
 ---Returns the factor by which the tolerance is wider while the averages are young. An election restarts them, and a new

@@ -128,15 +128,15 @@ describe("failover", function()
   end)
 
   it("waits for such a successor before it elects a replica with a fault", function()
-    local function elect(b_silent_s)
+    local function choose(b_silent_s)
       local c = veena.cluster{ members = { gone, { id = "b", silent_s = b_silent_s }, "c" },
         topics = { { name = "t", partitions = 1, replicas = 3, write_without_lease = true } },
         assignments = { { topic = "t", partition = 0, owner_id = "a",
           replicas = { "a", "b", { id = "c", fault = "failed" } } } } }
       return { failover.elect(c, c:assignment("t", 0)) }
     end
-    assert.same({ nil, "b could take over, but its heartbeat is overdue" }, elect(6))
-    assert.equal("c", elect(10)[1])
+    assert.same({ nil, "b could take over, but its heartbeat is overdue" }, choose(6))
+    assert.equal("c", choose(10)[1])
   end)
 
   it("prefers in-sync, then eligible, then lagging replicas, and then the best log", function()

@@ -121,9 +121,9 @@ describe("a topic with replicas", function()
 			c:leader():patch("/v1/settings", { failover_after_s = 2 }, 200)
 			local made = c:leader():post("/v1/topics", { name = "orders", partitions = 12, replicas = 2 }, 201).json
 			local dead = c:follower()
+			c:settle() -- The follower answers from its own state.
 			local led = dead:get("/v1/assignments?owner=" .. dead.id .. "&prefix=orders", 200).json.assignments
 			assert.are.equal(4, #led)
-			c:settle()
 			dead:kill()
 			local function rows_of(query)
 				return c:leader():get("/v1/assignments?" .. query .. "&prefix=orders", 200).json.assignments

@@ -58,6 +58,10 @@ describe("a fleet with steady loads", function()
     assert.equal("", describe_moves(watch_rest(fleets.draw(242), NOISE).moves))
   end)
 
+  it("does not move a shard with exact reports when the average of another one drifts", function()
+    assert.equal("", describe_moves(watch_rest(fleets.draw(820), 0).moves))
+  end)
+
   it("fails the plain search if nothing is done", function()
     local moves = 0
     local transfers = 0

@@ -30,7 +30,7 @@ local CANDIDATES = 48 -- partitions of each member to combine for a further metr
 local TINY_MARGIN <const> = 2 / 3
 local LIGHT <const> = 1 / 8 -- of the mean partition's load
 -- A later goal may shift a quarter of the tolerance in an even fleet, and light partitions must still fit into that.
-local MOST_SIZE_MARGIN <const> = 3 / 16
+local MOST_EXACT_MARGIN <const> = 3 / 16
 
 -- The goals that keep a margin against noise.
 local IS_LATER_BALANCE = { load = true, replicas = true, topics = true }
@@ -378,14 +378,17 @@ local function find_guess_margin(plan, sum, from, to)
   return (gap - find_certain_gap(plan, from, to)) * to.size
 end
 
----The same for sizes, which have no average to show whether they vary. They keep a margin only in a fleet at rest.
----A partition that has never moved is exempt, because it can end a rest only once.
+---The same for a number whose average does not show that it varies: a size, or an exact load of a shard, whose worker
+---still drifts with its other shards. These keep a margin only in a fleet at rest. A partition that has never moved is
+---exempt, because it can end a rest only once.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, p: engine.Partition, from: engine.Member, to: engine.Member): number
-local function find_size_margin(plan, sum, p, from, to)
-  if sum.metric ~= "bytes" or not p.record.moved_at or is_balancing(plan, sum) then
+local function find_exact_margin(plan, sum, p, from, to)
+  if not p.record.moved_at or is_balancing(plan, sum) then
+    return 0
+  elseif sum.metric ~= "bytes" and (noise.affects(sum, p) or not fleet.is_of_workers(plan)) then
     return 0
   end
-  local most = MOST_SIZE_MARGIN * sums.summarize(plan, sum, plan.pool_of[to.pool]).tolerance
+  local most = MOST_EXACT_MARGIN * sums.summarize(plan, sum, plan.pool_of[to.pool]).tolerance
   local margin = math.min(most, noise.find_gap_margin(plan, sum, from, to, false))
   return margin * math.min(from[sum.scale], to[sum.scale])
 end
@@ -420,7 +423,7 @@ function load.load(plan, goal)
       end
     end
     if net > 0 and is_later_balance then
-      net = net + find_guess_margin(plan, sum, from, to) + find_size_margin(plan, sum, p, from, to)
+      net = net + find_guess_margin(plan, sum, from, to) + find_exact_margin(plan, sum, p, from, to)
     end
     return net <= 0 or net <= sums.find_limit(plan, sum, from, to)
   end

@@ -229,6 +229,20 @@ static void test_a_pause_refuses_nothing_before_format_6(void **state)
 	assert_int_equal(try_move_as(r, "policy:rebalance"), 0);
 }
 
+static void test_a_push_need_not_wait_for_the_migration(void **state)
+{
+	struct rig *r = *state;
+	const struct str_pair kind = { S("rebalance"), S("return {}") };
+	struct cmd_policy_push c = { .version = 1, .kinds = { &kind, 1 }, .format = FSM_FORMAT_7 };
+	assert_int_equal(rig_do(r, CMD_POLICY_PUSH_7, &c), 0);
+	c.version++;
+	c.format = FSM_FORMAT_8;
+	assert_int_equal(rig_do(r, CMD_POLICY_PUSH_8, &c), 0);
+	c.version++;
+	c.format = FSM_FORMAT_NEWEST + 1;
+	assert_int_equal(rig_do(r, CMD_POLICY_PUSH_8, &c), FSM_INVALID);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -239,6 +253,7 @@ int main(void)
 		CASE(test_kinds_are_paused),
 		CASE(test_a_pause_refuses_what_was_decided_before_it),
 		CASE(test_a_pause_refuses_nothing_before_format_6),
+		CASE(test_a_push_need_not_wait_for_the_migration),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -420,12 +420,16 @@ function Cluster:start()
 	return self
 end
 
--- A new cluster migrates to the current format just after it is ready, unless it acts as an older release.
+-- The format of servers that act as an older release, by their --max-entry-type.
+local FORMAT_OF_LIMIT = { [88] = 1, [126] = 3, [143] = 4, [154] = 5, [162] = 6, [165] = 7 }
+
+-- A new cluster migrates to its format just after it is ready.
 local function wait_migrated(c)
-	if table.concat(c.flags or {}, " "):find("--max-entry-type", 1, true) then return end
+	local limit = tonumber(table.concat(c.flags or {}, " "):match("%-%-max%-entry%-type (%d+)"))
+	local format = limit and assert(FORMAT_OF_LIMIT[limit], "no format ends at this entry type") or harness.FORMAT
 	for _, node in ipairs(c.nodes) do
 		harness.eventually(10000, node.id .. " has migrated", function()
-			return node.joiner or node:status().database.format == harness.FORMAT
+			return node.joiner or node:status().database.format == format
 		end)
 	end
 end

@@ -80,7 +80,7 @@ describe("the queue that a policy reports", function()
 
 		local notice = fleet:wait("the notice", function() return find_reason(follower, "moves_held") end)
 		assert.equal("the rule hold holds back 1 move of a drain (t/1: not today); see `veena moves`", notice.message)
-		run("health", "the rule hold holds back")
+		run("health --wait", "the rule hold holds back")
 
 		run("settings set max_moves=0")
 		is_unknown("max_moves")

@@ -205,7 +205,8 @@ int fsm_policy_push_4(struct apply *a, const void *command)
 	    !are_params(&c->params, a->arena) || !fleet_are_valid(&c->settings) ||
 	    !fleet_are_valid(&c->replaced_settings))
 		return FSM_INVALID;
-	/* The entry type covers the formats up to 8. Validation cannot see that in a state that has yet to migrate. */
+	/* An entry that carries `format` raises the state to format 8. Validation may run before that has happened, so
+	 * only later formats are checked. A push that needs one of those must follow its migration. */
 	if (c->format > FSM_FORMAT_8 && c->format > (uint32_t)format_of(a))
 		return FSM_INVALID;
 	if (c->repair_params.len > 0 && !is_params_json(c->repair_params, a->arena))

@@ -225,7 +225,7 @@ describe("the leaders of mixed disks", function()
     assert.same({ 4, 4, 4, 16, 16, 16 }, list_counts(brokers.cluster, "leads"))
   end)
 
-  it("stay while any reports are missing after an election", function()
+  it("stay while any reports are missing after an election #extended", function()
     for _, disks in ipairs{ { 1, 1, 1, 4, 4, 4 }, { 1, 1, 1, 1, 1, 4 }, { 1, 4, 4, 4, 4, 4 }, { 1, 2, 4, 2, 4, 1 } } do
       local c = settled(disks, "abcabc").cluster
       for subset = 0, 63 do

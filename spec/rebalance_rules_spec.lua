@@ -366,7 +366,7 @@ describe("a rule of the rebalance", function()
     end)
   end
 
-  it("comes to rest, makes no move that it forbids, and finishes once it permits them", function()
+  it("comes to rest, makes no move that it forbids, and finishes once it permits them #extended", function()
     for seed = 1, 25 do
       local dice = require("veena.spec.dice").new(seed)
       local topics = {}

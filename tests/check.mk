@@ -42,15 +42,16 @@ CHECK_SPECS := $(filter-out $(FULL_ONLY_SPECS) $(EXTENDED_SPECS),$(CLUSTER_SPECS
 TAGGED_SPECS := $(shell grep -l '#extended' $(CHECK_SPECS))
 
 # These specs compute for a third of their time or more, so fewer of them run at once. The longest come first.
-BUSY_SPECS := $(call cluster_specs,policy_folder policy_pipeline conformance layout connections users \
-	worker_python watch start topics arguments upgrade machine_failure crash simulate control snapshot contrib \
+BUSY_SPECS := $(call cluster_specs,policy_folder policy_pipeline conformance layout connections users kafka_script \
+	worker_python slips watch start topics arguments upgrade machine_failure crash simulate control snapshot contrib \
 	identity kafka_rules kafka_plans member_steps strong replication space tls compaction strike habits policy_tools scale)
 WAITING_SPECS := $(filter-out $(BUSY_SPECS),$(CHECK_SPECS))
 # These start first, so that none of them runs alone at the end.
-LONG_SPECS := $(call cluster_specs,redis_routine docs disks worker_members recovery worker_command \
-	redis_operations command redis liveness_policy differential membership shard_runs worker_liveness \
-	worker_python_runs worker_readiness worker_reload stateless warnings supervision template agent fault \
-	redis_faults guards account policy_review mistakes hosts liveness restore_guards serving serving_driver)
+LONG_SPECS := $(call cluster_specs,recovery disks redis_routine restore_guards worker_members docs replay_figures \
+	redis_operations worker_command move_progress differential liveness_policy command redis failing_rules \
+	worker_node worker_liveness membership shard_runs worker_reload worker_readiness worker_python_runs account fault \
+	redis_faults bad_clients template queue stateless agent second_cluster stale_reads warnings side_effects \
+	shard_words release supervision policy_review mistakes liveness hosts guards serving shard_growth serving_driver)
 LONG_TAGGED_SPECS := $(call cluster_specs,redis_faults policy_pipeline liveness_policy policy_review \
 	differential policy_folder disks conformance release author recovery policy_tools)
 # The list $2, starting with the words that match the patterns $1, in their order.
@@ -58,7 +59,7 @@ starting_with = $(foreach p,$1,$(filter $p,$2)) $(filter-out $1,$2)
 
 # For programs that spend part of their time waiting, and for those that spend most of it so.
 BUSY_JOBS = $(shell expr $(JOBS) + 1)
-WAITING_JOBS = $(shell expr $(JOBS) + 4)
+WAITING_JOBS = $(shell expr $(JOBS) + 5)
 
 responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 

@@ -85,7 +85,7 @@ describe("the conformance tester", function()
 			harness.scaled(false, true))
 	end)
 
-	harness.case("passes the Redis driver #redis", NO_CLUSTER, function(c)
+	harness.case("passes the Redis driver #redis #extended", NO_CLUSTER, function(c)
 		expect_pass(c, "contrib/redis/conformance.lua", { "shutdown", "truncate" }, true,
 			os.getenv("NEW_REDIS") and { "REDIS_SERVER=" .. os.getenv("NEW_REDIS") })
 	end)

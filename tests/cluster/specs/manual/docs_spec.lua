@@ -163,7 +163,8 @@ describe("the commands in", function()
 		end)
 	end)
 
-	harness.case("the brokers' tour work, and leave no trace", { nodes = 1, start = false, alone = true }, function(c)
+	harness.case("the brokers' tour work, and leave no trace #extended",
+		{ nodes = 1, start = false, alone = true }, function(c)
 		local port = harness.eventually(5000, "consecutive ports", function()
 			local free = proc.free_ports(6)
 			return free[6] == free[1] + 5 and free[1]

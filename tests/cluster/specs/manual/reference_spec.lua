@@ -153,7 +153,7 @@ describe("the manual", function()
 		end
 	end)
 
-	it("leads from each page and section that has moved to its new place", function()
+	it("leads from each page and section that has moved to its new place #extended", function()
 		local function help(link) return output_of(("%s help '%s' 2>&1; echo exit $?"):format(VEENA, link)) end
 		for old, new in pairs(MOVED) do
 			assert.same({ old }, page.broken_links("README.md", ("[a](%s) [b](%s)"):format(old, new)))

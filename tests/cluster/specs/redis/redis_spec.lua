@@ -217,7 +217,7 @@ describe("Redis agents", function()
 		inject(c, harness.scaled("", "freeze_redis freeze_host"))
 	end)
 
-	case("lose no confirmed write to restarts, a restore and a drain", function(c)
+	case("lose no confirmed write to restarts, a restore and a drain #extended", function(c)
 		begin(c, 4)
 		inject(c, "rolling_restart lose_controller restore drain")
 	end)

@@ -69,7 +69,8 @@ end
 
 describe("the rules of a plan for Kafka", function()
 	for number, rule in ipairs(RULES) do
-		case("give the scores and batches of a full audit, with " .. (rule.set or { rule.forbids })[1], function(sh)
+		local which = (rule.set or { rule.forbids })[1] .. (number > 1 and " #extended" or "")
+		case("give the scores and batches of a full audit, with " .. which, function(sh)
 			sh:write("driver.lua", DRIVER)
 			sh:write("layout.lua", LAYOUT:format(rule.forbids))
 			local reordered = 0

@@ -241,7 +241,7 @@ local function topic_of(sh, batch)
 end
 
 describe("the throttles of a plan for Kafka", function()
-	case("are as before once the script has ended, also if a drained broker is down", function(sh)
+	case("are as before once the script has ended, also if a drained broker is down #extended", function(sh)
 		local dead = throttled_kafka()
 		dead.brokers["2"] = nil
 		for _, kafka in ipairs { tidy_kafka(), throttled_kafka(), dead } do
@@ -426,7 +426,7 @@ describe("the throttles of a plan for Kafka", function()
 end)
 
 describe("a topic that is deleted under a plan for Kafka", function()
-	case("is skipped before its batch, as it starts, and during it", function(sh)
+	case("is skipped before its batch, as it starts, and during it #extended", function(sh)
 		for _, options in ipairs { "", "--batch-moves 1" } do
 			for _, at in ipairs { "^topics", "execute", "verify" } do
 				local kafka = throttled_kafka()

@@ -73,10 +73,17 @@ describe("a small fleet with tiny and huge partitions", function()
 end)
 
 describe("a small fleet whose sizes vary by a percent", function()
-  for _, case in ipairs { { seed = 29 }, { seed = 32 }, { seed = 29, extra_metrics = "rate" },
-    { seed = 41, extra_metrics = "rate" }, { seed = 46, extra_metrics = "rate" }, { seed = 8, cooldown_s = 300 } } do
+  local cases = {
+    { seed = 29 },
+    { seed = 32 },
+    { seed = 8, cooldown_s = 300 },
+    { seed = 29, extra_metrics = "rate" },
+    { seed = 41, extra_metrics = "rate", is_slow = true },
+    { seed = 46, extra_metrics = "rate", is_slow = true },
+  }
+  for _, case in ipairs(cases) do
     local title = ("rests for two hours, seed %d, further metric %s"):format(case.seed, case.extra_metrics or "none")
-    it(title .. (case.seed > 32 and " #extended" or ""), function()
+    it(title .. (case.is_slow and " #extended" or ""), function()
       local description, d = draw_fleet(case.seed)
       if case.extra_metrics then add_rates(description, d) end
       for _, m in ipairs(description.members) do m.features = { "load" } end

@@ -126,13 +126,13 @@ describe("workers at rest with noisy reports", function()
 end)
 
 describe("workers with equal loads and unequal counts, after an election", function()
-  ---`stats` are each worker's own numbers.
-  local function start(params, stats)
+  ---`stats` are each worker's own numbers. `unit` is the load of a light shard.
+  local function start(params, stats, unit)
     local description = { topics = { { name = "jobs", partitions = 12 } }, assignments = {},
       members = { { id = "w1", kind = "worker", stats = stats }, { id = "w2", kind = "worker", stats = stats } } }
     for number = 0, 11 do
       description.assignments[number + 1] = { topic = "jobs", partition = number,
-        owner_id = number < 4 and "w1" or "w2", stats = { cpu = number < 4 and 2 or 1 } }
+        owner_id = number < 4 and "w1" or "w2", stats = { cpu = (number < 4 and 2 or 1) * (unit or 1) } }
     end
     local workers = veena.brokers(veena.cluster(description), { noise = NOISE })
     workers:after{ seconds = HOUR_S }
@@ -165,6 +165,33 @@ describe("workers with equal loads and unequal counts, after an election", funct
     workers:with{ members = { joined } }
     assert.is_not_nil(workers:run(policies, 60).moves[1])
   end)
+
+  it("stay as they are if a worker of weight 0 joins", function()
+    local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 8 })
+    workers:with{ settings = { weight_tag = "cores" }, members = {
+      { id = "w1", kind = "worker", tags = { cores = "4" }, stats = { cpu = 8 } },
+      { id = "w2", kind = "worker", tags = { cores = "4" }, stats = { cpu = 8 } },
+      { id = "w3", kind = "worker", tags = { cores = "0" }, status_since = workers.cluster.now },
+    } }
+    assert.equal("", describe_moves(workers:run(policies, 2 * HOUR_S).moves))
+  end)
+
+  it("name the election as the reason, until the averages are steady", function()
+    local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 8 })
+    workers:run(policies, 120)
+    assert.matches("new Raft leader has steady averages of cpu", veena.try(policies.rebalance, workers.cluster).summary)
+    workers:run(policies, 2 * HOUR_S)
+    assert.not_matches("Raft", veena.try(policies.rebalance, workers.cluster).summary)
+  end)
+
+  for name, case in pairs{ ["is not reported"] = { "bytes_in", 1 }, ["is negligible"] = { "cpu", 0.001 } } do
+    it("even out their counts after the first reports if the metric " .. name, function()
+      local metric, unit = table.unpack(case)
+      local workers, policies = start({ extra_metrics = metric }, { cpu = 8 * unit }, unit)
+      workers:run(policies, 150)
+      assert.same({ w1 = 6, w2 = 6 }, workers.cluster:holders("jobs"))
+    end)
+  end
 
   it("even out their counts within a minute if they are not balanced by load", function()
     local workers, policies = start{}

@@ -16,6 +16,7 @@ local model = require "engine.model"
 local noise = require "engine.noise"
 local objections = require "engine.objections"
 local obstacles = require "engine.obstacles"
+local outcome = require "engine.outcome"
 local pick = require "engine.pick"
 local search = require "engine.search"
 local slots = require "engine.slots"
@@ -410,6 +411,7 @@ function load.load(plan, goal)
   function goal.accepts(_, p, from, to, back)
     local is_later_balance = IS_LATER_BALANCE[plan.goal.balances] and plan.goal ~= goal
     if is_later_balance and sum.rests_since_election then
+      outcome.await_averages(plan, sum.metric)
       return false
     end
     local net = value_of(p) - (back and value_of(back) or 0)

@@ -10,6 +10,7 @@ local outcome = {}
 ---@field wait? engine.Wait the first thing that the pass waits for
 ---@field awaited? engine.Wait the member that a drain waits for
 ---@field settling? engine.Member a member whose reports do not show the recent moves yet
+---@field young_metric? string a metric that has rejected a change because an election has restarted its averages
 ---@field postponed engine.Postponed[] the first moves that were due and have not started
 ---@field is_postponed table<string, boolean> the names of the partitions that a rule has held, by cause
 ---@field holds engine.Hold[] for each rule and cause
@@ -132,6 +133,11 @@ end
 ---@type fun(plan: engine.Plan, m: engine.Member)
 function outcome.await_disk(plan, m)
   plan.outcome.settling = plan.outcome.settling or m
+end
+
+---@type fun(plan: engine.Plan, metric: string)
+function outcome.await_averages(plan, metric)
+  plan.outcome.young_metric = plan.outcome.young_metric or metric
 end
 
 ---Records that the goal has run out of work, and continues in the next pass.

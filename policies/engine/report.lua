@@ -338,6 +338,9 @@ local function conclude(plan, unexamined, words)
     return "searching", ("searching: goal %s continues in the next pass%s"):format(record.unfinished_goal.name, so_far)
   elseif unexamined > 0 then
     return "searching", phrase(words, "searching: %d $partitions have yet to be examined%s", unexamined, so_far)
+  elseif notes and record.young_metric then
+    return classify_notes(record.notes), ("%s; moves may follow once the new Raft leader has steady averages of %s")
+      :format(notes, record.young_metric)
   elseif notes then
     return classify_notes(record.notes), notes
   elseif plan.first_error then

@@ -117,26 +117,38 @@ function sums.is_unfinished(plan, metric)
   return clock.now(plan) - plan.survey.moved_at < math.min(clock.leader_for_s(plan), REPORT_S * reports)
 end
 
+---Returns true if no worker has enough of this number for any gap to exceed the least tolerance.
+---@type fun(plan: engine.Plan, metric: string): boolean
+local function is_negligible(plan, metric)
+  for _, m in ipairs(plan.eligible) do
+    if plan.cluster:loads(m.id, metric).total > (SHARD_METRICS[metric] or 0) then
+      return false
+    end
+  end
+  return true
+end
+
 ---Returns true if a group of workers was at rest at the election, and the new Raft leader does not know its loads well
----yet. A later goal would undo the balance by this number meanwhile. A new or empty worker ends that rest.
+---yet. A later goal would undo the balance by this number meanwhile. A worker that needs shards ends that rest, and
+---so do first reports that show no balance to protect.
 ---@type fun(plan: engine.Plan, metric: string): boolean
 function sums.rests_since_election(plan, metric)
   if metric == "bytes" or not (fleet.is_of_workers(plan) and clock.is_new_leader(plan, REPORT_S * SETTLED)) then
     return false
   end
   local reports = sums.count_reports(plan)
-  local sends_no_reports = reports == 0 and not clock.is_new_leader(plan, REPORT_S)
   local has_moved = plan.slots.moving > 0 or clock.is_since_election(plan, plan.survey.moved_at)
-  if reports >= SETTLED or sends_no_reports or has_moved then
+  if reports >= SETTLED or has_moved then
     return false
   end
   for _, m in ipairs(plan.eligible) do
-    local is_empty = m.singles == 0 and not m.has_zero_weight
-    if is_empty or clock.is_since_election(plan, plan.cluster:member(m.id).status_since) then
+    local needs_shards = m.singles == 0 or clock.is_since_election(plan, plan.cluster:member(m.id).status_since)
+    if needs_shards and not m.has_zero_weight then
       return false
     end
   end
-  return true
+  local may_lack_reports = clock.is_new_leader(plan, REPORT_S)
+  return may_lack_reports or reports > 0 and not is_negligible(plan, metric)
 end
 
 ---Returns the factor by which the tolerance is wider while the averages are young. An election restarts them, and a new

@@ -176,6 +176,15 @@ describe("workers with equal loads and unequal counts, after an election", funct
     assert.equal("", describe_moves(workers:run(policies, 2 * HOUR_S).moves))
   end)
 
+  it("give up the shards of a worker of weight 0 within a minute", function()
+    local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 8 })
+    workers:with{ settings = { weight_tag = "cores" }, members = {
+      { id = "w1", kind = "worker", tags = { cores = "0" }, stats = { cpu = 8 } },
+      { id = "w2", kind = "worker", tags = { cores = "4" }, stats = { cpu = 8 } },
+    } }
+    assert.is_not_nil(workers:run(policies, 60).moves[1])
+  end)
+
   it("name the election as the reason, until the averages are steady", function()
     local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 8 })
     workers:run(policies, 120)
@@ -192,6 +201,12 @@ describe("workers with equal loads and unequal counts, after an election", funct
       assert.same({ w1 = 6, w2 = 6 }, workers.cluster:holders("jobs"))
     end)
   end
+
+  it("do not take a metric for negligible while a worker's report is missing", function()
+    local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 0.008 }, 0.001)
+    workers:set("w1", { mute = true })
+    assert.equal("", describe_moves(workers:run(policies, 150).moves))
+  end)
 
   it("even out their counts within a minute if they are not balanced by load", function()
     local workers, policies = start{}

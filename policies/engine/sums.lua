@@ -117,20 +117,30 @@ function sums.is_unfinished(plan, metric)
   return clock.now(plan) - plan.survey.moved_at < math.min(clock.leader_for_s(plan), REPORT_S * reports)
 end
 
----Returns true if no worker has enough of this number for any gap to exceed the least tolerance.
+---Returns true if every worker with shards has reported, and none has more of this number than the least tolerance.
 ---@type fun(plan: engine.Plan, metric: string): boolean
 local function is_negligible(plan, metric)
   for _, m in ipairs(plan.eligible) do
-    if plan.cluster:loads(m.id, metric).total > (SHARD_METRICS[metric] or 0) then
+    local is_unknown = m.singles > 0 and not m.ledger
+    if is_unknown or plan.cluster:loads(m.id, metric).total > (SHARD_METRICS[metric] or 0) then
       return false
     end
   end
   return true
 end
 
+---Returns true if the worker must give up its shards, or has yet to get its share.
+---@type fun(plan: engine.Plan, m: engine.Member): boolean
+local function needs_moves(plan, m)
+  if m.has_zero_weight then
+    return m.singles > 0
+  end
+  return m.singles == 0 or clock.is_since_election(plan, plan.cluster:member(m.id).status_since)
+end
+
 ---Returns true if a group of workers was at rest at the election, and the new Raft leader does not know its loads well
----yet. A later goal would undo the balance by this number meanwhile. A worker that needs shards ends that rest, and
----so do first reports that show no balance to protect.
+---yet. A later goal would undo the balance by this number meanwhile. The rest ends early if a worker needs moves,
+---or if the number turns out to be negligible.
 ---@type fun(plan: engine.Plan, metric: string): boolean
 function sums.rests_since_election(plan, metric)
   if metric == "bytes" or not (fleet.is_of_workers(plan) and clock.is_new_leader(plan, REPORT_S * SETTLED)) then
@@ -142,8 +152,7 @@ function sums.rests_since_election(plan, metric)
     return false
   end
   for _, m in ipairs(plan.eligible) do
-    local needs_shards = m.singles == 0 or clock.is_since_election(plan, plan.cluster:member(m.id).status_since)
-    if needs_shards and not m.has_zero_weight then
+    if needs_moves(plan, m) then
       return false
     end
   end

@@ -127,17 +127,28 @@ end)
 
 describe("workers with equal loads and unequal counts, after an election", function()
   ---`stats` are each worker's own numbers. `unit` is the load of a light shard.
-  local function start(params, stats, unit)
-    local description = { topics = { { name = "jobs", partitions = 12 } }, assignments = {},
-      members = { { id = "w1", kind = "worker", stats = stats }, { id = "w2", kind = "worker", stats = stats } } }
+  local function describe_group(stats, unit)
+    local description = { topics = { { name = "jobs", partitions = 12 } }, assignments = {}, members = {},
+      settings = { weight_tag = "cores" } }
+    for i = 1, 2 do
+      description.members[i] = { id = "w" .. i, kind = "worker", tags = { cores = "4" }, stats = stats }
+    end
     for number = 0, 11 do
       description.assignments[number + 1] = { topic = "jobs", partition = number,
         owner_id = number < 4 and "w1" or "w2", stats = { cpu = (number < 4 and 2 or 1) * (unit or 1) } }
     end
+    return description
+  end
+
+  local function elect(description, params)
     local workers = veena.brokers(veena.cluster(description), { noise = NOISE })
     workers:after{ seconds = HOUR_S }
     workers:after{ leader = "n2" }
     return workers, { rebalance = veena.shipped("rebalance", params) }
+  end
+
+  local function start(params, stats, unit)
+    return elect(describe_group(stats, unit), params)
   end
 
   for _, parameter in ipairs{ "metric", "extra_metrics" } do
@@ -168,21 +179,25 @@ describe("workers with equal loads and unequal counts, after an election", funct
 
   it("stay as they are if a worker of weight 0 joins", function()
     local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 8 })
-    workers:with{ settings = { weight_tag = "cores" }, members = {
-      { id = "w1", kind = "worker", tags = { cores = "4" }, stats = { cpu = 8 } },
-      { id = "w2", kind = "worker", tags = { cores = "4" }, stats = { cpu = 8 } },
-      { id = "w3", kind = "worker", tags = { cores = "0" }, status_since = workers.cluster.now },
-    } }
+    local standby = { id = "w3", kind = "worker", tags = { cores = "0" }, status_since = workers.cluster.now }
+    workers:with{ members = { standby } }
     assert.equal("", describe_moves(workers:run(policies, 2 * HOUR_S).moves))
   end)
 
-  it("give up the shards of a worker of weight 0 within a minute", function()
+  it("stay as they are beside a worker of weight 0 with a pinned shard", function()
+    local description = describe_group{ cpu = 8 }
+    description.topics[1].partitions = 13
+    table.insert(description.members, { id = "w3", kind = "worker", tags = { cores = "0" }, stats = { cpu = 0.1 } })
+    table.insert(description.assignments,
+      { topic = "jobs", partition = 12, owner_id = "w3", pinned = true, stats = { cpu = 0.1 } })
+    local workers, policies = elect(description, { extra_metrics = "cpu" })
+    assert.equal("", describe_moves(workers:run(policies, 2 * HOUR_S).moves))
+  end)
+
+  it("give up the shards of a worker of weight 0 after the first reports", function()
     local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 8 })
-    workers:with{ settings = { weight_tag = "cores" }, members = {
-      { id = "w1", kind = "worker", tags = { cores = "0" }, stats = { cpu = 8 } },
-      { id = "w2", kind = "worker", tags = { cores = "4" }, stats = { cpu = 8 } },
-    } }
-    assert.is_not_nil(workers:run(policies, 60).moves[1])
+    workers:with{ members = { { id = "w1", kind = "worker", tags = { cores = "0" }, stats = { cpu = 8 } } } }
+    assert.is_not_nil(workers:run(policies, 240).moves[1])
   end)
 
   it("name the election as the reason, until the averages are steady", function()

@@ -129,18 +129,18 @@ local function is_negligible(plan, metric)
   return true
 end
 
----Returns true if the worker must give up its shards, or has yet to get its share.
+---A worker of weight 0 has no share. It may keep a pinned shard for ever, so its shards say nothing about the rest.
 ---@type fun(plan: engine.Plan, m: engine.Member): boolean
-local function needs_moves(plan, m)
+local function awaits_share(plan, m)
   if m.has_zero_weight then
-    return m.singles > 0
+    return false
   end
   return m.singles == 0 or clock.is_since_election(plan, plan.cluster:member(m.id).status_since)
 end
 
 ---Returns true if a group of workers was at rest at the election, and the new Raft leader does not know its loads well
----yet. A later goal would undo the balance by this number meanwhile. The rest ends early if a worker needs moves,
----or if the number turns out to be negligible.
+---yet. A later goal would undo the balance by this number meanwhile. The rest ends early if a worker awaits its
+---share, or if the number turns out to be negligible.
 ---@type fun(plan: engine.Plan, metric: string): boolean
 function sums.rests_since_election(plan, metric)
   if metric == "bytes" or not (fleet.is_of_workers(plan) and clock.is_new_leader(plan, REPORT_S * SETTLED)) then
@@ -152,7 +152,7 @@ function sums.rests_since_election(plan, metric)
     return false
   end
   for _, m in ipairs(plan.eligible) do
-    if needs_moves(plan, m) then
+    if awaits_share(plan, m) then
       return false
     end
   end

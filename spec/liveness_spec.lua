@@ -185,30 +185,23 @@ describe("a slow broker", function()
     end)
   end
 
-  ---One broker crashes. After `calm_s`, a second one turns slow and is set aside, and then the first turns slow too.
-  local function slow_down_both(calm_s)
-    local t = veena.timeline({}, fleet(3))
-    t:crash("b2"):advance(calm_s):slow("b1"):advance(12)
-    assert.is_true(t.cluster:evidence().b1.set_aside.active)
-    return t:slow("b2"):advance(14).cluster:evidence()
-  end
-
-  it("is not excused by the waits for a broker that had just failed", function()
-    local evidence = slow_down_both(1)
-    assert.is_true(evidence.b1.set_aside.active)
-    assert.is_nil(evidence.b2.slow.came_from)
-  end)
-
-  it("is not excused by the waits for a broker that has failed since", function()
-    local t = veena.timeline({}, fleet(3)):slow("b1"):advance(12)
-    t:crash("b2"):advance(1):slow("b2"):advance(14)
-    assert.is_true(t.cluster:evidence().b1.set_aside.active)
-  end)
-
-  it("is excused by the waits for a broker whose last failure is older", function()
-    local evidence = slow_down_both(30)
-    assert.is_true(evidence.b1.set_aside.lifted)
-    assert.equal("b1", evidence.b2.slow.came_from)
+  it("starts no rotation either if two replicas of the hot partition crash", function()
+    local t = veena.timeline({}, fleet(6, { partitions = 12, min_in_sync = 2 },
+      { "lease", "min_in_sync", "progress", "protocol_6" }))
+    local crashes = { [8] = "b3", [72] = "b1" }
+    for at_s = 0, 240, 2 do
+      if crashes[at_s] then
+        t:crash(crashes[at_s])
+      end
+      local leader = t.cluster:assignment("t", 0).owner_id
+      if leader == "" then
+        t:advance(2)
+      else
+        t:slow(leader):advance(2):recover(leader)
+      end
+    end
+    local last = t.report.verdicts[#t.report.verdicts]
+    assert(last.for_s == 0 and last.at_s < 60, table.concat(verdicts(t.report), ", "))
   end)
 
   it("is not excused by a hot broker with which it shares no partition", function()

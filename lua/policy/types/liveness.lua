@@ -91,8 +91,7 @@ local LIVENESS = [[
 ---@field spell_age_s number
 ---Most replicas of that partition are slow, so it would gain nothing without this broker.
 ---@field shared boolean
----Another replica of that partition, if it was set aside just before the waits began and this broker has not just
----failed
+---Another replica of that partition, if it was set aside just before the waits began
 ---@field came_from? string
 ---The id of the other broker, if all of the waits are between these two
 ---@field peer? string
@@ -141,7 +140,7 @@ local LIVENESS = [[
 ---@field waived? boolean
 ---Only in `set_aside`: its floor
 ---@field floor? integer
----Only in `set_aside`: a broker that became slow on this one's partitions soon afterwards, and has not just failed
+---Only in `set_aside`: a broker that became slow on this one's partitions soon afterwards
 ---@field moved_to? string
 ---Only in `set_aside`: how often its floor has been raised from 1 to 2, or `nil`. A new Raft leader restarts the
 ---count.

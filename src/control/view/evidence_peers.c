@@ -148,17 +148,12 @@ static struct fsm_replicas replicas_of(const struct cluster_view *v, const struc
 	return fsm_get_partition(v->txn, w->topic, w->partition, &p) == 0 ? p.set : (struct fsm_replicas){ 0 };
 }
 
-/* A measure that has run out, or that an operator has ended, explains no waits. Nor does it explain those for a broker
- * that has failed just before it or since. Each failure interrupts that broker's waits, so they only seem to be new. */
+/* A measure that has run out, or that an operator has ended, explains no waits. */
 static bool began_after_set_aside(const struct subject *s, const struct fsm_wait *run, const struct fsm_member *m)
 {
 	const struct measure *aside = &m->observed.liveness.measures[MEASURE_SET_ASIDE];
-	const struct fsm_observed *cause = &run->cause->observed;
-	const uint64_t soon_ms = LOAD_MOVES_PERIODS * s->period_ms;
-	if (cause->failures > 0 && cause->failed_ms + soon_ms >= aside->since_ms)
-		return false;
 	return (aside->active || aside->lifted) && run->first_ms >= aside->since_ms &&
-	       run->first_ms <= aside->since_ms + soon_ms;
+	       run->first_ms <= aside->since_ms + LOAD_MOVES_PERIODS * s->period_ms;
 }
 
 static const struct fsm_member *find_origin(const struct subject *s, const struct fsm_replicas *waiting)

@@ -165,14 +165,15 @@ describe("workers with equal loads and unequal counts, after an election", funct
 
   it("give a new worker shards within a minute", function()
     local workers, policies = start{ extra_metrics = "cpu" }
-    workers:with{ members = { { id = "w3", kind = "worker" } } }
+    workers:with{ members = { { id = "w3", kind = "worker", tags = { cores = "4" } } } }
     workers:run(policies, 60)
     assert.is_true(workers.cluster:holders("jobs").w3 >= 3)
   end)
 
   it("do so too if a placement has already given it some", function()
     local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 8 })
-    local joined = { id = "w1", kind = "worker", stats = { cpu = 8 }, status_since = workers.cluster.now }
+    local joined = { id = "w1", kind = "worker", tags = { cores = "4" }, stats = { cpu = 8 },
+      status_since = workers.cluster.now }
     workers:with{ members = { joined } }
     assert.is_not_nil(workers:run(policies, 60).moves[1])
   end)

@@ -1,4 +1,4 @@
-# Build and run veena. `make help` lists the targets; V=1 prints full commands.
+# Build and run veena. `make help` lists the common targets; V=1 prints full commands.
 #
 # Each variant builds in its own folder under build/. Each folder of src/ is one static archive, and sources are found
 # at any depth. The files included at the end add dependencies, packaging, tests, benchmarks and lint.
@@ -28,7 +28,7 @@ LUA_NAMES := lua5.4 lua-5.4 lua54 lua
 ifeq ($(origin LUA),undefined)
 LUA := $(firstword $(shell for n in $(LUA_NAMES); do $$n -v 2>/dev/null | grep -q '^Lua 5\.4' && echo $$n; done) lua5.4)
 endif
-# CodeMirror 5, for the dashboard's policy editor. Without it, the editor is a plain text area.
+# CodeMirror 5, for the dashboard's policy editor.
 CODEMIRROR ?= /usr/share/javascript/codemirror
 
 # The newest heading of the changelog is the version. Between releases the commit follows it; a tarball has .version.
@@ -45,7 +45,7 @@ parallel = $(if $(filter -j%,$(MAKEFLAGS)),,-j$(JOBS))
 # ---- layers, lowest first: a folder links with itself and the folders below it ----
 
 # `gen` holds the generated sources: the embedded files and the version.
-FOLDERS := base codec model raft wal store bbolt fsm net node service http control cli daemon gen
+FOLDERS := base codec model raft wal store bbolt fsm net node service http sandbox control trial cli daemon gen
 VARIANTS := release debug lto asan tsan sim fuzz
 
 below_codec := base
@@ -59,9 +59,11 @@ below_net := raft wal store model codec base
 below_node := net $(below_fsm) fsm
 below_service := node $(below_node)
 below_http := service $(below_service) gen
-below_control := service $(below_service) gen
-below_cli := bbolt control http $(below_control)
-below_daemon := control http $(below_control)
+below_sandbox := model codec base gen
+below_control := sandbox service $(below_service) gen
+below_trial := control $(below_control)
+below_cli := bbolt trial http $(below_trial)
+below_daemon := trial http $(below_trial)
 
 FILES := $(sort $(shell find src lua policies spec tests contrib -name corpus -prune -o -name node_modules -prune \
 	-o -type f ! -name '.*' -print))
@@ -80,14 +82,14 @@ LUA_PACKAGE := $(firstword $(shell for n in $(LUA_NAMES); do \
 	$(PKG_CONFIG) --exists "$$n >= 5.4 $$n < 5.5" 2>/dev/null && echo $$n; done) lua5.4)
 # Query each package alone: one unknown name would empty the whole output.
 PKG_INCLUDES := $(patsubst -I%,-isystem %,$(sort $(shell for p in $(LUA_PACKAGE) lmdb $(MSGPACK) openssl libcurl \
-	libedit libxxhash libzstd libev; do $(PKG_CONFIG) --cflags-only-I $$p; done 2>/dev/null)))
+	libedit libxxhash libzstd libev libisal; do $(PKG_CONFIG) --cflags-only-I $$p; done 2>/dev/null)))
 # The flags for the package $1, or else the library $2. Not every distribution gives each library a pkg-config file.
 pkg_libs = $(or $(shell $(PKG_CONFIG) --libs $1 2>/dev/null),-l$2)
 
 WARNINGS := -Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wmissing-prototypes -Wundef -Wvla
 INCLUDES := -Isrc $(PKG_INCLUDES)
 # -fPIC lets the same archives serve the programs and the Lua module for specs.
-CFLAGS_common := -std=c11 -D_GNU_SOURCE $(WARNINGS) -fno-omit-frame-pointer -fPIC -fno-semantic-interposition \
+CFLAGS_common := -std=c23 -D_GNU_SOURCE $(WARNINGS) -fno-omit-frame-pointer -fPIC -fno-semantic-interposition \
 	-pthread -pipe $(INCLUDES)
 FORTIFY := $(if $(findstring _FORTIFY_SOURCE,$(CPPFLAGS) $(CFLAGS)),,-D_FORTIFY_SOURCE=2)
 # -g1 is enough for backtraces and profiles, and compiles faster than -g.
@@ -104,8 +106,8 @@ LDFLAGS_asan := -fsanitize=address,undefined
 LDFLAGS_tsan := -fsanitize=thread
 
 # Code outside the hot paths gets -O1, which compiles in 60% of the time. The lto variant uses -O2 throughout.
-COLD := bbolt cli control daemon $(addprefix node/,boot integrity membership snapshot) \
-	$(addprefix fsm/,policies recovery remotes users) \
+COLD := bbolt cli control daemon sandbox trial $(addprefix node/,boot integrity membership snapshot) \
+	$(addprefix fsm/,policies recovery remotes retired users) \
 	$(addprefix service/,children cluster members policies recovery remotes status users)
 $(COLD:%=$(B)/release/obj/%/%.o): private CFLAGS_release += -O1
 
@@ -116,13 +118,15 @@ linker = $(CC) $(LDFLAGS_$1) $(CFLAGS) $(LDFLAGS)
 
 LUA_LIBS := $(call pkg_libs,$(LUA_PACKAGE),lua5.4)
 EV_LIBS := $(call pkg_libs,libev,ev)
-LIBS_codec := $(call pkg_libs,$(MSGPACK),msgpackc)
-LIBS_model := $(call pkg_libs,libcrypto,crypto)
+LIBS_base := $(call pkg_libs,libisal,isal) -lunistring
+# The codec uses only msgpack-c's packer, which is all in its headers.
+LIBS_codec := $(call pkg_libs,libcrypto,crypto)
 LIBS_store := $(call pkg_libs,lmdb,lmdb)
 LIBS_fsm := $(call pkg_libs,libxxhash,xxhash)
 LIBS_net := $(EV_LIBS) $(call pkg_libs,libssl,ssl)
 LIBS_service := $(call pkg_libs,libcrypt,crypt)
-LIBS_control := $(LUA_LIBS) $(call pkg_libs,libzstd,zstd)
+LIBS_sandbox := $(LUA_LIBS)
+LIBS_control := $(call pkg_libs,libzstd,zstd)
 LIBS_cli := $(call pkg_libs,libcurl,curl) $(call pkg_libs,libedit,edit)
 libs_of = $(sort $(foreach f,$1 $(below_$1),$(LIBS_$f))) -lm -pthread
 group = -Wl,--start-group $1 -Wl,--end-group
@@ -175,15 +179,18 @@ POLICY_MODULES := $(filter-out %/init.lua,$(filter policies/engine/%.lua policie
 $(B)/gen/modules.c: src/base/embed.lua $(POLICY_MODULES) $(B)/gen/embed.list
 	$(Q)$(LUA) src/base/embed.lua --modules $(POLICY_MODULES) >$@
 # The users' pages, for `veena help`. Naming the contents page makes a tree without docs/ fail to build.
-MANUAL := $(sort docs/README.md $(shell find docs -name contributing -prune -o -type f -name '[!.]*.md' -print))
+MANUAL := $(sort docs/README.md lua/spec/README.md contrib/alerts.yml \
+	$(shell find docs -name contributing -prune -o -type f -name '[!.]*.md' -print))
 $(B)/gen/manual.c: src/base/embed.lua $(MANUAL) $(B)/gen/manual.list
 	$(Q)$(LUA) src/base/embed.lua --manual $(MANUAL) >$@
-# Both files are empty without CodeMirror. Installed files have old dates, so only a comparison detects a change.
+# Installed files have old dates, so only a comparison detects a change.
 CODEMIRROR_js := lib/codemirror.js mode/lua/lua.js addon/edit/matchbrackets.js
 CODEMIRROR_css := lib/codemirror.css
 $(B)/gen/codemirror.js $(B)/gen/codemirror.css: $(B)/gen/codemirror.%: .FORCE
 	@mkdir -p $(@D)
-	@list() { cat $(addprefix $(CODEMIRROR)/,$(CODEMIRROR_$*)) 2>/dev/null || :; }; list | cmp -s - $@ || list >$@
+	@cat $(addprefix $(CODEMIRROR)/,$(CODEMIRROR_$*)) >$@.tmp || \
+		{ echo "veena needs CodeMirror 5: install libjs-codemirror, or set CODEMIRROR to its directory" >&2; exit 1; }
+	@if cmp -s $@.tmp $@; then rm $@.tmp; else mv $@.tmp $@; fi
 $(B)/gen/version.c: $(B)/gen/version.list
 	$(Q)printf '#include "base/embed.h"\n\nconst char embedded_version[] = "%s";\n' '$(VERSION)' >$@
 
@@ -222,7 +229,7 @@ $(B)/$1/flags: .FORCE
 	$$(call keep,$$@,$$(call compiler,$1) $$(LDFLAGS))
 
 $(B)/$1/libraries: contrib/libraries.h $(B)/$1/flags
-	$$(Q)$$(call compiler,$1) -E -o /dev/null $$< && touch $$@
+	$$(Q)$$(filter-out -std=%,$$(call compiler,$1)) -E -o /dev/null $$< && touch $$@
 
 $(B)/$1/veenad: $$(call archives_of,$1,daemon)
 	$$(say) "LD $1 $$@"
@@ -234,12 +241,12 @@ $(B)/$1/veena: $$(call archives_of,$1,cli)
 
 # The policy test kit as a module for busted. Lua's symbols come from the interpreter, and only the opener is exported.
 # nodelete keeps the static pools reachable at exit, so that leak reports are accurate.
-$(B)/$1/lib/veena/spec.so: $$(call archives_of,$1,control)
+$(B)/$1/lib/veena/spec.so: $$(call archives_of,$1,trial)
 	@mkdir -p $$(@D)
 	$$(say) "LD $1 $$@"
 	$$(Q)echo '{ global: luaopen_*; local: *; };' >$$@.map
 	$$(Q)$$(call linker,$1) -shared -Wl,-z,nodelete -Wl,--version-script=$$@.map \
-		-Wl,--undefined=luaopen_veena_spec -o $$@ $$(call group,$$^) $$(filter-out -llua%,$$(call libs_of,control))
+		-Wl,--undefined=luaopen_veena_spec -o $$@ $$(call group,$$^) $$(filter-out -llua%,$$(call libs_of,trial))
 endef
 $(foreach v,$(VARIANTS),$(eval $(call variant_rules,$v)))
 
@@ -260,8 +267,14 @@ PARTS_MK := contrib/deps.mk contrib/packaging.mk tests/tests.mk tests/fuzz/fuzz.
 	tests/workers/workers.mk tests/connections/connections.mk tests/journeys/journeys.mk contrib/site/site.mk
 include $(PARTS_MK)
 
-.PHONY: help clean
-help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' Makefile $(PARTS_MK)
+COMMON_TARGETS := run demo all test check spec cluster lint fmt docs install clean
+list_targets = awk -F ':.*\#\# ' '/^($1):.*\#\# /{printf "  make %-15s %s\n", $$1, $$2}' Makefile $(PARTS_MK)
+
+.PHONY: help targets clean
+help: ## List the common targets
+	@$(foreach t,$(COMMON_TARGETS),$(call list_targets,$t);)
+	@echo; echo '`make targets` lists the rest.'
+targets: ## List all targets
+	@$(call list_targets,[a-z-]+)
 clean: ## Remove the build directory
 	rm -rf $(B)

@@ -38,18 +38,22 @@ paths:
     get:
       operationId: metrics
       summary: "Get Prometheus metrics"
-      description: "Permission: none."
+      description: "Permission: observe or member."
+      parameters: [{ $ref: "#/components/parameters/if_none_match" }]
       responses:
         "200":
           content: { text/plain: { schema: { type: string } } }
           description: OK
           headers:
             X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
-      security: []
       tags: [health]
   "/readyz":
     get:
@@ -586,8 +590,8 @@ paths:
       tags: [members]
     post:
       operationId: member_decommission
-      summary: "Drain and remove a member"
-      description: "Permission: admin. Any node forwards this request to the leader."
+      summary: "Drain and remove a member, as an admin or as that broker"
+      description: "Permission: member. Any node forwards this request to the leader."
       parameters:
         - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
         - name: dry_run
@@ -599,6 +603,7 @@ paths:
           description: "Drop the replicas that no other member can take"
           schema: { type: boolean }
         - { $ref: "#/components/parameters/idempotency_key" }
+        - { $ref: "#/components/parameters/x_veena_session" }
       requestBody:
         content:
           application/json:
@@ -612,7 +617,7 @@ paths:
               examples:
                 dry_run:
                   summary: "POST /v1/cluster/members/b3/decommission?dry_run=true"
-                  value: {"dry_run":true,"would":true,"intents":[{"op":"drain","id":"b3"}],"member":"b3","would_decommission":true,"reasons":[],"voter":false,"owned_partitions":0,"inbound_moves":0}
+                  value: {"dry_run":true,"would":true,"intents":[{"op":"drain","id":"b3"}],"member":"b3","would_decommission":true,"reasons":[],"voter":false,"owned_partitions":0,"inbound_moves":0,"predictions":[{"code":"drain","message":"the drain has to move no replicas off b3, which is then removed"}]}
               schema: { $ref: "#/components/schemas/dry_run" }
           description: "The result of a dry run"
           headers:
@@ -1096,7 +1101,6 @@ paths:
           in: query
           description: "Validate the request and change nothing"
           schema: { type: boolean }
-        - { $ref: "#/components/parameters/x_veena_format" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
@@ -1157,6 +1161,28 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [stats]
+  "/v1/cluster/worker-groups":
+    get:
+      operationId: worker_groups
+      summary: "Get the workers, shards and total load of each group of workers"
+      description: "Permission: observe or member. Any node forwards this request to the leader."
+      parameters: [{ $ref: "#/components/parameters/if_none_match" }]
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/worker_group_list" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [worker]
   "/v1/confirm/topics/{topic}":
     get:
       operationId: confirm_topic
@@ -1365,7 +1391,7 @@ paths:
           schema: { type: integer, format: int64, maximum: 1000, minimum: 1 }
         - name: max_intents
           in: query
-          description: "List at most this many intents of each decision"
+          description: "List at most this many matching intents of each decision"
           schema: { type: integer, format: int64, maximum: 2147483647, minimum: 1 }
         - { $ref: "#/components/parameters/if_none_match" }
       responses:
@@ -1392,7 +1418,6 @@ paths:
       parameters:
         - { name: id, in: path, description: "Decision id", required: true, schema: { type: string } }
         - { $ref: "#/components/parameters/if_none_match" }
-        - { $ref: "#/components/parameters/x_veena_format" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/decision" } } }
@@ -1491,8 +1516,8 @@ paths:
   "/v1/logins":
     get:
       operationId: login_list
-      summary: "List the credentials that brokers use"
-      description: "Permission: admin."
+      summary: "List the credentials that members use; only an admin sees those of other users"
+      description: "Permission: any user."
       parameters:
         - { $ref: "#/components/parameters/min_index" }
         - { $ref: "#/components/parameters/max_age_ms" }
@@ -1852,7 +1877,6 @@ paths:
           description: "Policy kind"
           required: true
           schema: { $ref: "#/components/schemas/policy_kind" }
-        - { $ref: "#/components/parameters/x_veena_format" }
       requestBody:
         content:
           application/json: { schema: { $ref: "#/components/schemas/policy_try" } }
@@ -2255,7 +2279,7 @@ paths:
               examples:
                 get:
                   summary: "GET /v1/settings"
-                  value: {"max_moves":4,"dead_after_s":3600,"failover_after_s":600,"member_heartbeat_ms":5000,"min_voters":3,"replica_lag":4096,"replica_stall_s":15,"default_partitions":3,"max_partitions":108,"max_transfers":256,"move_stall_s":60,"max_copy_rate":0,"site_tag":"rack","subsite_tags":"","pool_tag":"","weight_tag":"","max_disk":0.85}
+                  value: {"max_moves":4,"dead_after_s":3600,"failover_after_s":600,"member_heartbeat_ms":5000,"min_voters":3,"replica_lag":0,"replica_stall_s":15,"default_partitions":3,"max_partitions":108,"max_transfers":256,"move_stall_s":60,"max_copy_rate":0,"site_tag":"rack","subsite_tags":"","pool_tag":"","weight_tag":"","max_disk":0.85}
               schema: { $ref: "#/components/schemas/settings" }
           description: OK
           headers:
@@ -2293,7 +2317,7 @@ paths:
               examples:
                 set:
                   summary: "PATCH /v1/settings"
-                  value: {"max_moves":4,"dead_after_s":3600,"failover_after_s":600,"member_heartbeat_ms":5000,"min_voters":3,"replica_lag":4096,"replica_stall_s":15,"default_partitions":3,"max_partitions":108,"max_transfers":256,"move_stall_s":60,"max_copy_rate":0,"site_tag":"rack","subsite_tags":"","pool_tag":"","weight_tag":"","max_disk":0.85}
+                  value: {"max_moves":4,"dead_after_s":3600,"failover_after_s":600,"member_heartbeat_ms":5000,"min_voters":3,"replica_lag":0,"replica_stall_s":15,"default_partitions":3,"max_partitions":108,"max_transfers":256,"move_stall_s":60,"max_copy_rate":0,"site_tag":"rack","subsite_tags":"","pool_tag":"","weight_tag":"","max_disk":0.85}
               schema: { anyOf: [{ $ref: "#/components/schemas/settings" }, { $ref: "#/components/schemas/dry_run" }] }
           description: "OK, or the result of a dry run"
           headers:
@@ -3283,6 +3307,72 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
+  "/v1/topics/{topic}/restart":
+    get:
+      operationId: topic_restart_get
+      summary: "Get the progress of a topic's last restart"
+      description: "Permission: topic owner, or any grant on it."
+      parameters:
+        - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/min_index" }
+        - { $ref: "#/components/parameters/max_age_ms" }
+        - { $ref: "#/components/parameters/consistency" }
+        - { $ref: "#/components/parameters/if_none_match" }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/restart" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+            X-Veena-Stale: { $ref: "#/components/headers/X-Veena-Stale" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [topics]
+    post:
+      operationId: topic_restart
+      summary: "Restart a stateless topic's shards, one at a time"
+      description: "Permission: topic owner. Any node forwards this request to the leader."
+      parameters:
+        - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - { name: id, in: query, description: "Fail unless the topic has this id", schema: { type: string } }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+        - { $ref: "#/components/parameters/idempotency_key" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/topic_restart" } } }
+        required: true
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
+          description: "The result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "202":
+          content: { application/json: { schema: { $ref: "#/components/schemas/restart" } } }
+          description: Accepted
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [topics]
   "/v1/topics/{topic}/routes":
     get:
       operationId: topic_routes
@@ -3752,7 +3842,6 @@ paths:
           in: query
           description: "The next_page_token of the previous page"
           schema: { type: string }
-        - { $ref: "#/components/parameters/x_veena_format" }
       requestBody: { content: { application/json: { schema: { $ref: "#/components/schemas/empty" } } }, required: true }
       responses:
         "200":
@@ -4100,11 +4189,6 @@ components:
       in: query
       description: "Wait up to 3 seconds until this node has applied this index"
       schema: { type: integer, format: int64, minimum: 0 }
-    x_veena_format:
-      name: X-Veena-Format
-      in: header
-      description: "Send 3 to get what the response gained in 0.3.0"
-      schema: { type: integer, format: int64, minimum: 0 }
     x_veena_learns:
       name: X-Veena-Learns
       in: header
@@ -4192,6 +4276,10 @@ components:
         condition:
           allOf: [{ $ref: "#/components/schemas/condition" }]
           description: "Its state as the CLI and the dashboard show it; only in the response to a read"
+        down:
+          type: array
+          description: "Those of its members that are down; only in the response to a read"
+          items: { type: string }
         fault:
           type: string
           description: "Why the member or the partition's leader does not serve; absent if it does"
@@ -4422,6 +4510,14 @@ components:
           type: string
           description: "One word for people. A member is up, starting, cordoned, maintenance, draining, avoided, delayed, demoted, set_aside, failing or down. A partition is online, moving, starting, degraded, under_replicated, records_lost, below_min_in_sync, unplaced or offline. Later releases may add states."
       required: [state, level]
+    condition_count:
+      type: object
+      properties:
+        condition:
+          allOf: [{ $ref: "#/components/schemas/condition" }]
+          description: "A condition, without its cause"
+        partitions: { type: integer, description: "How many partitions have it", format: int64, minimum: 0 }
+      required: [condition, partitions]
     control:
       type: object
       properties:
@@ -4520,6 +4616,7 @@ components:
         measure: { type: string }
         member: { type: string }
         outcome: { type: string }
+        owner: { type: string }
         partition: { type: integer, format: int64 }
         reason: { type: string }
         remove: { type: boolean }
@@ -4606,6 +4703,10 @@ components:
           items: { $ref: "#/components/schemas/planned" }
         member: { type: string, description: "The member of a decommission" }
         owned_partitions: { type: integer, description: "How many partitions it leads", format: int64, minimum: 0 }
+        predictions:
+          type: array
+          description: "What would follow from it, in words"
+          items: { $ref: "#/components/schemas/reason" }
         reasons:
           type: array
           description: "Why it would be refused, or what it would wait for"
@@ -4652,7 +4753,7 @@ components:
           type: string
           description: "Of a write: none if it certainly had no effect, and unknown if it may have"
           enum: [none, unknown]
-        reason: { type: string, description: "The policy's own explanation" }
+        reason: { type: string, description: "The policy's own explanation, or why the server is blocked" }
         reasons:
           type: array
           description: "Every reason, if there are several"
@@ -4712,6 +4813,7 @@ components:
         - method_not_allowed
         - move_changed
         - move_in_flight
+        - no_cluster_secret
         - no_healthy_majority
         - no_leader
         - no_move
@@ -4779,6 +4881,7 @@ components:
         - topic_changed
         - topic_exists
         - topic_not_found
+        - topic_stopped
         - transfer_failed
         - transfer_in_progress
         - unauthenticated
@@ -4924,6 +5027,10 @@ components:
       type: object
       properties:
         add: { type: string, description: "The member that gets a replica" }
+        belongs_to:
+          type: object
+          additionalProperties: { type: string }
+          description: "For each value that the placement policy only reads, where it is set: settings or layout"
         child: { type: string, description: "The child topic" }
         children_detached: { type: array, description: "The children that lose their parent", items: { type: string } }
         cluster_addr: { type: string, description: "The server's address for other servers" }
@@ -4937,12 +5044,21 @@ components:
         members: { type: array, description: "The members that the change concerns", items: { type: string } }
         moves_ended: { type: integer, description: "How many moves end", format: int64, minimum: 0 }
         op: { type: string, description: "The kind of change, which determines the other fields" }
+        origins:
+          type: object
+          additionalProperties: { type: string }
+          description: "Where each value in `params` comes from: default, override, setting, layout, placement_override or placement_source"
         params: { type: object, additionalProperties: {}, description: "The policy's parameters afterwards" }
         partition: { type: integer, description: "The partition's number", format: int64, minimum: 0 }
         partitions: { type: integer, description: "The number of partitions", format: int64, minimum: 0 }
         pin: { type: boolean, description: "Whether the partition is pinned afterwards" }
         remote: { type: string, description: "The remote cluster" }
         remove: { type: string, description: "The member that loses one" }
+        replica_count:
+          type: integer
+          description: "The replicas of each partition of a new topic, if there are several"
+          format: int64
+          minimum: 0
         replicas:
           type: array
           description: "The replicas that an election compares"
@@ -5001,6 +5117,7 @@ components:
     json_schema: { anyOf: [{ type: object, additionalProperties: {} }, { type: boolean }] }
     label_change: { type: object, additionalProperties: { $ref: "#/components/schemas/label_value" } }
     label_value: { anyOf: [{ type: string }, { type: boolean }] }
+    labels: { type: object, additionalProperties: { type: string } }
     last_change:
       type: object
       properties:
@@ -5060,6 +5177,10 @@ components:
           description: "For each partition of the parent, the offset at which this child starts"
           items: { type: integer, format: int64 }
         children: { type: array, description: "The topics that receive a copy of each record", items: { type: string } }
+        condition_counts:
+          type: array
+          description: "With detail=true, how many of its partitions have each condition"
+          items: { $ref: "#/components/schemas/condition_count" }
         created_at: { type: integer, description: "The time of creation, in Unix seconds", format: int64 }
         fanout_delay_ms:
           type: integer
@@ -5103,6 +5224,7 @@ components:
         retention_ms: { type: integer, description: "How long brokers keep a record; 0 means forever", format: int64 }
         role: { type: string, description: "standalone, parent or child" }
         stateless: { type: boolean, description: "Whether the partitions are shards that workers run" }
+        stopped: { type: boolean, description: "Whether an operator has stopped the shards of this stateless topic" }
         unclean:
           type: boolean
           description: "Whether a replica that is not in sync may become the leader, which can lose records"
@@ -5179,6 +5301,7 @@ components:
         member: { type: string }
         problem: { type: string }
         token_id: { type: string }
+        topics: { type: array, items: { type: string } }
         username: { type: string }
       required: [member, live, username]
     login_list:
@@ -5313,6 +5436,7 @@ components:
         replicas:
           type: object
           additionalProperties: { type: string, enum: [in_sync, behind, down, arriving, leaving] }
+        stateless: { type: boolean }
         stats: { type: object, additionalProperties: { type: number } }
         topic: { type: string }
       required: [topic, partition, leader, condition, replicas]
@@ -5634,6 +5758,10 @@ components:
         session: { type: string }
         status: { type: string, enum: [alive, dead] }
       required: [status, draining, placeable, session, heartbeat_ms, dead_after_ms, index]
+    missing_topic:
+      type: object
+      properties: { topic: { type: string }, worker: { type: string } }
+      required: [topic, worker]
     move:
       type: object
       properties:
@@ -5664,6 +5792,11 @@ components:
         to_status: { type: string, description: "The status of the member in to" }
         topic: { type: string, description: "The topic's name" }
         topic_id: { type: string, description: "The topic's id" }
+        warming_s:
+          type: integer
+          description: "For how long the target has been warming the shard up, if it is doing that"
+          format: int64
+          minimum: 0
         way_out: { type: string, description: "With detail=true, what to do about that" }
       required: [topic, topic_id, partition, move_id, from, to, from_status, to_status]
     move_complete:
@@ -5770,6 +5903,7 @@ components:
         accepts_checking: { type: boolean }
         accepts_restarting: { type: boolean }
         accepts_states: { type: boolean }
+        accepts_warming: { type: boolean }
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }
         id: { type: string }
         lease_ms: { type: integer, format: int64, minimum: 0 }
@@ -5919,7 +6053,6 @@ components:
         at: { type: integer, format: int64 }
         author: { type: string }
         bytes: { type: integer, format: int64, minimum: 0 }
-        engine: { type: string }
         fault: { $ref: "#/components/schemas/fault" }
         kind: { $ref: "#/components/schemas/policy_kind" }
         note: { type: string }
@@ -5932,7 +6065,15 @@ components:
     policy_change:
       type: object
       properties:
+        belongs_to:
+          type: object
+          additionalProperties: { type: string }
+          description: "For each value that the placement policy only reads, where it is set: settings or layout"
         dropped_goals: { type: array, description: "The goals that the new policy lacks", items: { type: string } }
+        origins:
+          type: object
+          additionalProperties: { type: string }
+          description: "Where each value in `params` comes from: default, override, setting, layout, placement_override or placement_source"
         params: { type: object, additionalProperties: {} }
         policies: { type: array, items: { $ref: "#/components/schemas/policy_record" } }
         settings:
@@ -5985,6 +6126,7 @@ components:
         leader: { type: string }
         measure: { type: string }
         member: { type: string }
+        owner: { type: string }
         partition: { type: integer, format: int64 }
         reason: { type: string }
         remove: { type: boolean }
@@ -5997,11 +6139,10 @@ components:
       type: object
       properties:
         budgets: { type: object, additionalProperties: { $ref: "#/components/schemas/budget" } }
-        globals: { type: array, items: { type: string } }
         kinds: { type: array, items: { $ref: "#/components/schemas/policy_kind" } }
         policies: { type: array, items: { $ref: "#/components/schemas/policy" } }
         subjects: { type: object, additionalProperties: { type: string } }
-      required: [kinds, policies, globals, budgets]
+      required: [kinds, policies, budgets]
     policy_patch:
       type: object
       additionalProperties: false
@@ -6043,6 +6184,11 @@ components:
       type: object
       properties:
         summary: { type: string }
+        belongs_to:
+          type: object
+          additionalProperties: { type: string }
+          description: "For each value that the placement policy only reads, where it is set: settings or layout"
+        check: { $ref: "#/components/schemas/random_check" }
         defaults: { type: object, additionalProperties: {} }
         fault_trial: { $ref: "#/components/schemas/fault_trial" }
         file_modules: { type: object, additionalProperties: { type: string } }
@@ -6054,6 +6200,10 @@ components:
         next_page_token: { type: string }
         not_called: { type: string }
         offline: { type: boolean }
+        origins:
+          type: object
+          additionalProperties: { type: string }
+          description: "Where each value in `params` comes from: default, override, setting, layout, placement_override or placement_source"
         params: { type: object, additionalProperties: {} }
         passes: { type: integer, format: int64, minimum: 0 }
         policies: { type: object, additionalProperties: {} }
@@ -6070,6 +6220,7 @@ components:
       type: object
       properties:
         assignment: { anyOf: [{ type: string }, { type: object, additionalProperties: {} }] }
+        check: { type: boolean }
         kinds:
           type: object
           additionalProperties: { type: string }
@@ -6084,6 +6235,7 @@ components:
         partitions: { type: array, items: { type: integer, format: int64, minimum: 0 }, maxItems: 4096 }
         passes: { type: integer, format: int64, minimum: 0 }
         request: { type: object, additionalProperties: {} }
+        rollback: { $ref: "#/components/schemas/tried_rollback" }
         show_params: { type: boolean }
         side_effects: { $ref: "#/components/schemas/state_change" }
         simulate: { $ref: "#/components/schemas/scenario" }
@@ -6096,7 +6248,6 @@ components:
         at: { type: integer, format: int64 }
         author: { type: string }
         copy_of: { type: integer, format: int64, minimum: 0 }
-        engine: { type: string }
         lib: { type: array, items: { type: string } }
         note: { type: string }
         params: { type: object, additionalProperties: {} }
@@ -6128,11 +6279,15 @@ components:
         goals: { type: string, description: "The dropped goals, separated by commas" }
         hook: { type: string, description: "The goal's hook that has failed" }
         line: { type: integer, description: "The line in that file", format: int64, minimum: 0 }
+        member: { type: string, description: "The member that would never be marked dead" }
         message: { type: string, description: "The warning as a sentence, whose wording can change" }
         module: { type: string, description: "The private module" }
+        parameter: { type: string, description: "The parameter that has no effect" }
         problem: { type: string, description: "Their error" }
         property: { type: string, description: "The checked property that is violated" }
-        reason: { type: string, description: "The placement policy's reason for placing nothing" }
+        reason:
+          type: string
+          description: "The policy's reason for placing nothing, or for not marking the member dead"
         refusal: { type: string, description: "The code with which the core refuses the placements" }
         rule: { type: string, description: "The rule that it is about" }
         seed: { type: integer, description: "The seed of the random cluster that shows it", format: int64 }
@@ -6165,6 +6320,13 @@ components:
           minimum: 0
         voters: { type: integer, description: "The number of voters", format: int64, minimum: 0 }
       required: [available, voters, healthy_voters, fault_tolerance]
+    random_check:
+      type: object
+      properties:
+        clusters: { type: integer, format: int64, minimum: 0 }
+        complete: { type: boolean }
+        failure: { type: string }
+      required: [clusters, complete]
     reason:
       type: object
       properties:
@@ -6186,6 +6348,7 @@ components:
         held: { type: integer, format: int64, minimum: 0 }
         held_again: { type: integer, format: int64, minimum: 0 }
         members_at_risk: { type: array, items: { type: string } }
+        missing_topics: { type: array, items: { $ref: "#/components/schemas/missing_topic" } }
         more: { type: boolean }
         outdated: { type: integer, format: int64, minimum: 0 }
         reason: { type: string, enum: [restore, load, rollback] }
@@ -6194,6 +6357,8 @@ components:
         retained: { type: array, items: { $ref: "#/components/schemas/retained_topic" } }
         setting_count: { type: integer, format: int64, minimum: 0 }
         settings: { type: array, items: { $ref: "#/components/schemas/guessed_setting" } }
+        stateless_topic_count: { type: integer, format: int64, minimum: 0 }
+        stateless_topics: { type: array, items: { $ref: "#/components/schemas/restored_shards" } }
         waiting_for: { type: array, items: { type: string } }
         warning: { type: string }
         was_deleted: { type: boolean }
@@ -6573,6 +6738,7 @@ components:
         stateless_topics: { type: array, items: {} }
         view: { type: object, additionalProperties: {} }
         worker_groups: { type: array, items: {} }
+        worker_patterns: { type: object, additionalProperties: {} }
       required: [start_ms, end_ms, format, view, worker_groups, stateless_topics, policies, events, outcome]
     replay_event:
       type: object
@@ -6737,6 +6903,32 @@ components:
         leo: { type: integer, format: int64, minimum: 0 }
         member: { type: string }
       required: [member, epoch, leo, at_risk]
+    restart:
+      type: object
+      properties:
+        failure: { type: string, description: "Why it has ended early" }
+        first: { type: integer, description: "The first shard to restart", format: int64, minimum: 0 }
+        index:
+          type: integer
+          description: "The log index at which it began, which identifies it"
+          format: int64
+          minimum: 0
+        last: { type: integer, description: "The last shard to restart", format: int64, minimum: 0 }
+        restarted:
+          type: integer
+          description: "How many shards have restarted, and run again"
+          format: int64
+          minimum: 0
+        state:
+          type: string
+          description: "How far the last restart has come; none if there has not been one"
+          enum: [none, restarting, done, failed]
+        topic: { type: string, description: "The topic's name" }
+      required: [topic, state]
+    restored_shards:
+      type: object
+      properties: { partitions: { type: integer, format: int64, minimum: 0 }, topic: { type: string } }
+      required: [topic, partitions]
     retained_topic:
       type: object
       properties:
@@ -6808,6 +7000,7 @@ components:
         labels: { type: object, additionalProperties: { $ref: "#/components/schemas/label_change" } }
         restart: { type: array, items: { type: string }, maxItems: 1000 }
         stop: { type: array, items: { type: string }, maxItems: 1000 }
+        tags: { type: object, additionalProperties: { type: string } }
         topic_labels: { type: object, additionalProperties: { $ref: "#/components/schemas/label_change" } }
     schema:
       type: object
@@ -6883,7 +7076,7 @@ components:
       properties:
         http_addr: { type: string, description: "The address of its HTTP API" }
         id: { type: string, description: "The server's id" }
-        state: { type: string, description: "Whether it responds and is ready", enum: [healthy, behind, down, unknown] }
+        state: { type: string, description: "Whether it responds and is ready", enum: [healthy, behind, down] }
         voter: { type: boolean, description: "Whether it votes" }
       required: [id, voter, http_addr, state]
     server_list: { type: array, items: { $ref: "#/components/schemas/server" } }
@@ -6936,6 +7129,10 @@ components:
           type: integer
           description: "The time without a heartbeat before a partition's leader is replaced, or a follower leaves the in-sync set"
           format: int64
+        from_placement:
+          type: array
+          description: "The fleet settings that were never set, and have their value from the placement policy; a request's list is ignored"
+          items: { type: string }
         max_copy_rate:
           type: integer
           description: "The most bytes per second that one broker receives for moves, on top of the partitions' own writes; at least 1000, or 0 for no limit"
@@ -6966,7 +7163,7 @@ components:
           description: "The member tag that names a pool; with `tier`, a topic with the label `tier=gold` stays on members with the tag `tier=gold`"
         replica_lag:
           type: integer
-          description: "The most offsets by which an in-sync replica may lag; it applies only once it is set"
+          description: "The most offsets by which an in-sync replica may lag, or 0 for no limit"
           format: int64
         replica_stall_s:
           type: integer
@@ -7010,6 +7207,8 @@ components:
           maximum: 3600
           minimum: 1
           nullable: true
+        from_placement:
+          description: "The fleet settings that were never set, and have their value from the placement policy; a request's list is ignored"
         max_copy_rate:
           type: integer
           description: "The most bytes per second that one broker receives for moves, on top of the partitions' own writes; at least 1000, or 0 for no limit"
@@ -7069,7 +7268,7 @@ components:
           nullable: true
         replica_lag:
           type: integer
-          description: "The most offsets by which an in-sync replica may lag; it applies only once it is set"
+          description: "The most offsets by which an in-sync replica may lag, or 0 for no limit"
           format: int64
           maximum: 1000000000
           minimum: 0
@@ -7105,6 +7304,7 @@ components:
         token: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
         topic_id: { type: string }
+        warming: { type: boolean }
         write_without_lease: { type: boolean }
       required: [topic, topic_id, partition, count, token, release, write_without_lease]
     shard_status:
@@ -7114,7 +7314,7 @@ components:
         error: { type: string }
         partition: { type: integer, format: int64, minimum: 0 }
         port: { type: integer, format: int64, maximum: 65535, minimum: 0 }
-        state: { type: string, enum: [starting, restarting, checking, running, failed] }
+        state: { type: string, enum: [warming, starting, restarting, checking, running, failed] }
         token: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
       required: [topic, partition, token, state]
@@ -7124,15 +7324,17 @@ components:
         start_ms: { type: integer, format: int64, minimum: 0 }
         stop_ms: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
+        warm_ms: { type: integer, format: int64, minimum: 0 }
       required: [topic]
     side_effects:
       type: object
       properties:
         complete: { type: boolean }
+        effects: { type: array, items: { $ref: "#/components/schemas/reason" } }
         leader_changes: { type: integer, format: int64, minimum: 0 }
         move_count: { type: integer, format: int64, minimum: 0 }
         moves: { type: array, items: { $ref: "#/components/schemas/caused_move" } }
-      required: [moves, move_count, leader_changes, complete]
+      required: [moves, move_count, leader_changes, complete, effects]
     snapshot:
       type: object
       properties:
@@ -7144,6 +7346,7 @@ components:
       type: object
       properties:
         cordoned: { type: object, additionalProperties: { type: boolean } }
+        ends_maintenance: { type: array, items: { type: string } }
         resume: { $ref: "#/components/schemas/policy_kind" }
     stats_item:
       type: object
@@ -7382,6 +7585,7 @@ components:
         retention_ms: { type: integer, description: "How long brokers keep a record; 0 means forever", format: int64 }
         role: { type: string, description: "standalone, parent or child" }
         stateless: { type: boolean, description: "Whether the partitions are shards that workers run" }
+        stopped: { type: boolean, description: "Whether an operator has stopped the shards of this stateless topic" }
         unclean:
           type: boolean
           description: "Whether a replica that is not in sync may become the leader, which can lose records"
@@ -7464,6 +7668,7 @@ components:
           minimum: 0
           nullable: true
         stateless: { type: boolean, description: "The partitions are shards that workers own; it cannot change later" }
+        stopped: { type: boolean, description: "Run none of a stateless topic's shards" }
         unclean: { type: boolean, description: "Allow an out-of-sync replica to become leader, which can lose data" }
         without_pause:
           type: boolean
@@ -7543,6 +7748,7 @@ components:
           nullable: true
         schema: { description: "A JSON Schema" }
         stateless: { type: boolean, description: "The partitions are shards that workers own; it cannot change later" }
+        stopped: { type: boolean, description: "Run none of a stateless topic's shards" }
         unclean: { type: boolean, description: "Allow an out-of-sync replica to become leader, which can lose data" }
         visibility_timeout_ms: { type: integer, description: "0 selects the default", format: int64, minimum: 0 }
         write_without_lease: { type: boolean, description: "Whether a leader continues when it cannot renew its lease" }
@@ -7612,6 +7818,7 @@ components:
           format: int64
           minimum: 0
         stateless: { type: boolean, description: "Whether the partitions are shards that workers run" }
+        stopped: { type: boolean, description: "Whether an operator has stopped the shards of this stateless topic" }
         unclean:
           type: boolean
           description: "Whether a replica that is not in sync may become the leader, which can lose records"
@@ -7665,6 +7872,10 @@ components:
           description: "The topics of this page, by name"
           items: { $ref: "#/components/schemas/listed_topic" }
       required: [topics, next_page_token]
+    topic_restart:
+      type: object
+      additionalProperties: false
+      properties: { partition: { type: integer, description: "Restart only this shard", format: int64 } }
     topic_routes:
       type: object
       properties:
@@ -7697,6 +7908,7 @@ components:
         leader: { type: string }
         measure: { type: string }
         member: { type: string }
+        owner: { type: string }
         partition: { type: integer, format: int64 }
         pass: { type: integer, format: int64, minimum: 0 }
         reason: { type: string }
@@ -7713,6 +7925,7 @@ components:
         pass: { type: integer, format: int64, minimum: 0 }
         rule: { type: string }
       required: [code]
+    tried_rollback: { type: object, properties: { settings: { type: object, additionalProperties: {} } } }
     user:
       type: object
       properties:
@@ -7788,6 +8001,25 @@ components:
         reason: { type: string, description: "What holds the move back, in words" }
         rule: { type: string, description: "The name of that rule" }
       required: [code, reason]
+    warmed_shard:
+      type: object
+      additionalProperties: false
+      properties:
+        error: { type: string }
+        move_id: { type: integer, format: int64, minimum: 0 }
+        partition: { type: integer, format: int64, minimum: 0 }
+        topic: { type: string }
+      required: [topic, partition, move_id]
+    warmup:
+      type: object
+      properties:
+        count: { type: integer, format: int64, minimum: 0 }
+        move_id: { type: integer, format: int64, minimum: 0 }
+        partition: { type: integer, format: int64, minimum: 0 }
+        topic: { type: string }
+        topic_id: { type: string }
+        warm: { type: boolean }
+      required: [topic, topic_id, partition, count, move_id, warm]
     watch_event:
       anyOf:
         - { $ref: "#/components/schemas/topic_event" }
@@ -7860,6 +8092,7 @@ components:
         schema: { $ref: "#/components/schemas/json_schema" }
         schema_version: { type: integer, format: int64, minimum: 0 }
         stateless: { type: boolean, description: "Whether the partitions are shards that workers run" }
+        stopped: { type: boolean, description: "Whether an operator has stopped the shards of this stateless topic" }
         unclean:
           type: boolean
           description: "Whether a replica that is not in sync may become the leader, which can lose records"
@@ -7910,8 +8143,32 @@ components:
       required: [member]
     worker_changes:
       type: object
-      properties: { version: { type: integer, format: int64, minimum: 0 } }
+      properties:
+        renewed:
+          type: integer
+          description: "A number that rises with each heartbeat that renews the worker's lease"
+          format: int64
+          minimum: 0
+        version:
+          type: integer
+          description: "The worker's change counter, as in a heartbeat's response"
+          format: int64
+          minimum: 0
       required: [version]
+    worker_group:
+      type: object
+      properties:
+        name: { type: string }
+        load: { type: object, additionalProperties: { type: number } }
+        shards: { type: integer, format: int64, minimum: 0 }
+        topics: { type: array, items: { type: string } }
+        unplaced: { type: integer, format: int64, minimum: 0 }
+        workers: { type: integer, format: int64, minimum: 0 }
+      required: [name, topics, workers, shards, unplaced, load]
+    worker_group_list:
+      type: object
+      properties: { groups: { type: array, items: { $ref: "#/components/schemas/worker_group" } } }
+      required: [groups]
     worker_heartbeat:
       type: object
       additionalProperties: false
@@ -7922,12 +8179,15 @@ components:
         shards_digest: { type: string }
         states: { type: array, items: { $ref: "#/components/schemas/shard_status" }, maxItems: 4096 }
         version: { type: integer, format: int64, minimum: 0 }
+        warm_limit: { type: integer, format: int64, maximum: 1024, minimum: 0 }
+        warmed: { type: array, items: { $ref: "#/components/schemas/warmed_shard" }, maxItems: 1024 }
     worker_register:
       type: object
       additionalProperties: false
       properties:
         name: { type: string, maxLength: 50, pattern: "^[A-Za-z0-9._-]*$" }
         addr: { type: string, description: "HOST:PORT" }
+        knows_patterns: { type: boolean }
         tags: { type: object, additionalProperties: { type: string }, maxProperties: 32 }
         topics: { type: array, items: { type: string }, maxItems: 64, minItems: 1 }
       required: [topics]
@@ -7938,14 +8198,18 @@ components:
         accepts_checking: { type: boolean }
         accepts_restarting: { type: boolean }
         accepts_states: { type: boolean }
+        accepts_warming: { type: boolean }
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }
         lease_ms: { type: integer, format: int64, minimum: 0 }
+        paused_topics: { type: array, items: { type: string } }
         ready: { type: boolean, description: "Whether a worker has started its first shards, or is a spare" }
         shards: { type: array, items: { $ref: "#/components/schemas/shard" } }
         shards_digest: { type: string }
         shards_unchanged: { type: boolean }
+        topic_labels: { type: object, additionalProperties: { $ref: "#/components/schemas/labels" } }
         unready_reason: { type: string, description: "Why it is not ready" }
         version: { type: integer, format: int64, minimum: 0 }
+        warmups: { type: array, items: { $ref: "#/components/schemas/warmup" } }
       required: [version, heartbeat_ms, lease_ms, shards]
   securitySchemes: { basic: { type: http, scheme: basic }, bearer: { type: http, scheme: bearer } }
 security: [{ basic: [] }, { bearer: [] }]

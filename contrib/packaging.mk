@@ -25,10 +25,12 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	install -m 644 $(B)/veenad.8 $(TO)/share/man/man8
 	install -D -m 644 $(B)/lib/veena/spec.so $(TO)/lib/lua/5.4/veena/spec.so
 	set -e; for f in $(POLICY_FILES) contrib/redis/*.lua contrib/datanode/*.lua $(GO_FILES) contrib/go/cmd/*/*.lua \
-		contrib/go/README.md contrib/python/README.md $(filter contrib/node/%,$(FILES)) \
+		lua/spec/README.md contrib/redis/README.md contrib/go/README.md contrib/python/README.md \
+		$(filter contrib/node/%,$(FILES)) \
 		$(filter-out %.pyc,$(filter contrib/workers/% contrib/python/veena/% %/example.py %/pyproject.toml,$(FILES))); do \
 		install -D -m 644 $$f $(TO)/share/veena/$$f; done
-	install -m 644 README.md LICENSE $(filter-out %/README.md %.mk %.lua,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
+	install -m 644 README.md LICENSE $(addprefix contrib/,CHANGELOG.md alerts.yml grafana.json openapi.yaml) \
+		$(TO)/share/doc/veena
 	set -e; for f in $$(find docs -type f); do install -D -m 644 $$f $(TO)/share/doc/veena/$$f; done
 	cp -RL --no-preserve=mode contrib/helm $(TO)/share/veena/contrib && chmod -R a+rX $(TO)/share/veena/contrib/helm
 	install -m 755 contrib/three-nodes $(TO)/share/doc/veena
@@ -37,12 +39,14 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	set -e; for unit in veenad@.service veena-redis@.service veena-worker@.service; do \
 		sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|g) \
 		contrib/systemd/$$unit >$(TO)/lib/systemd/system/$$unit; done
+	install -D -m 755 -t $(TO)/share/veena/contrib/systemd contrib/systemd/grant-redis-files
 	install -m 644 contrib/systemd/veena-servers.target $(TO)/lib/systemd/system
 	$(LUA) contrib/install-manual.lua $(TO)/share/doc/veena README.md $$(find docs -name '*.md')
 	sed -i 's,(\.\./docs/,(../../doc/veena/docs/,g' $(TO)/share/veena/policies/README.md
 	sed -i 's,(\.\./\.\./docs/,(../../../doc/veena/docs/,g' $(TO)/share/veena/policies/engine/README.md \
 		$(TO)/share/veena/contrib/go/README.md $(TO)/share/veena/contrib/python/README.md \
-		$(TO)/share/veena/contrib/node/README.md
+		$(TO)/share/veena/contrib/node/README.md $(TO)/share/veena/contrib/redis/README.md \
+		$(TO)/share/veena/lua/spec/README.md
 	install -m 644 contrib/systemd/veena.sysusers $(TO)/lib/sysusers.d/veena.conf
 	install -m 644 contrib/systemd/veena.tmpfiles $(TO)/lib/tmpfiles.d/veena.conf
 	$(B)/veena completion bash >$(TO)/share/bash-completion/completions/veena
@@ -75,15 +79,14 @@ deb-trial: deb ## Test the package and the runbook under systemd, in containers 
 # ---- container images ----
 
 BUILDER ?= $(firstword $(shell command -v podman || command -v docker || command -v buildah) podman)
-BASE ?= debian:bookworm-slim
 IMAGE ?= localhost/veena:$(RELEASE)
 BROKER_IMAGE ?= localhost/veena-example-broker:latest
 JOBS_IMAGE ?= localhost/veena-example-jobs:latest
-build_image = $(BUILDER) build $(IMAGE_FLAGS) -f contrib/Containerfile --build-arg BASE=$(BASE) \
-	--build-arg VERSION=$(VERSION) --target $1 -t $2 .
+build_image = $(BUILDER) build $(IMAGE_FLAGS) -f contrib/Containerfile \
+	$(foreach v,BASE C_BASE GO_BASE,$(if $($v),--build-arg $v=$($v))) --build-arg VERSION=$(VERSION) --target $1 -t $2 .
 
 .PHONY: image image-example-broker image-example-jobs kube-trial rollout-trial
-image: ## Build the container image (IMAGE=name BASE=debian image BUILDER=podman, docker or buildah)
+image: ## Build the container image (IMAGE=name BASE=debian image C_BASE=one with GCC BUILDER=podman, docker or buildah)
 	$(call build_image,veena,$(IMAGE))
 image-example-broker: ## Build the example broker's image (BROKER_IMAGE=name)
 	$(call build_image,example-broker,$(BROKER_IMAGE))

@@ -1,7 +1,7 @@
 -- The member protocol of docs/brokers/README.md, as a library. A driver supplies the callbacks that touch the data;
 -- docs/brokers/driver.md describes them.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local api = require "veena.member.api"
 local clean_stop = require "veena.member.clean_stop"
 local client = require "veena.client"
@@ -12,7 +12,7 @@ local inventory = require "veena.member.inventory"
 local load = require "veena.member.load"
 local loop = require "veena.member.loop"
 local only_copies = require "veena.member.only_copies"
-local options = require "veena.options"
+local options = require "veena.shell.options"
 local partitions = require "veena.member.partitions"
 local queue = require "veena.member.queue"
 local ports = require "veena.member.ports"

@@ -11,6 +11,9 @@
 --     overrides = { dead_after_s = 10 },
 --   }
 --
+-- The rules bad_shard, bad_machine and bad_release decide whom to blame when shards fail. They follow the list of any
+-- policy, unless it has a rule of the same name.
+--
 -- Failover is not decided here: a silent leader is replaced after failover_after_s, whether it is dead or not.
 -- docs/reference/liveness.md describes rules, evidence and verdicts.
 
@@ -44,5 +47,5 @@ function liveness.defaults(cluster)
   }
 end
 
--- This adds `with`, and what policies for earlier releases call.
+-- This adds `with`.
 return require("engine").extensible_liveness(liveness)

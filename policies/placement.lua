@@ -36,5 +36,5 @@ function placement.check_params(params)
   return true
 end
 
--- `veena policy set placement` also accepts the fleet's settings and the layout's parameters.
+-- `params` also gets the fleet's settings and the layout's parameters, for policies that wrap this one.
 return engine.with_shared_params(placement)

@@ -18,9 +18,13 @@ local rebalance = {
     metric = "bytes",         -- the reported number that the load goal evens out
     extra_metrics = "",       -- further numbers to even out, separated by commas
     tolerance = 0.1,          -- balancing starts when two members differ by this fraction of the mean; it stops at half
+    average_s = 300,          -- the period that the average of a reported number covers; sizes are never averaged
+    balance_after_s = 300,    -- without an event, an imbalance must last at least this long before a round corrects it
     max_bytes = 0,            -- limit on the bytes of moves in flight; 0 for none
     cooldown_s = 0,           -- a partition that moved this recently is not moved for balance
-    replace_dead_after_s = 0, -- rebuild a replica that has been dead or stalled this long; 0 for never
+    -- Rebuilds a replica that has been dead or stalled this long; 0 for never. Until you set it, a site that is wholly
+    -- down is not rebuilt.
+    replace_dead_after_s = 1800,
     leaders = "balanced",     -- or "preferred", or "off"
     -- Reorders or omits the layout's built-in goals. "constraints" stands for step 2 below, and must come first.
     goals = { "constraints", "capacity", "sites", "load", "replicas", "topics", "leaders" },
@@ -44,7 +48,8 @@ function rebalance.plan(cluster)
     plan:move_forbidden(goal)
   end
 
-  -- 4. Lower each goal's cost, or even out what it balances, without undoing an earlier goal.
+  -- 4. Lower each goal's cost, or even out what it balances, without undoing an earlier goal. The balance
+  -- moves only in rounds, which engine/admit/rounds.lua describes.
   for _, goal in ipairs(plan.goals) do
     plan:improve(goal)
   end

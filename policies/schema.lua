@@ -39,7 +39,11 @@ local function judge(old, new)
     error(current, 0)
   end
   base.allow(meter, base.COMPARING)
-  return change.judge(current, doc, meter, schema.params.widening)
+  local why, is_unchanged = change.judge(current, doc, meter, schema.params.widening)
+  if why and not schema.params.widening and (why:find("oneOf", 1, true) or why:find("anyOf", 1, true)) then
+    return base.cut(why .. "; the schema policy's parameter widening accepts more changes to unions", 256)
+  end
+  return why, is_unchanged
 end
 
 -- `old` is nil for a first version. Returns true, or false and the reason, which names keyword and JSON pointer. When

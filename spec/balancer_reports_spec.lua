@@ -180,9 +180,51 @@ describe("moves in flight", function()
     c = c:apply(plan(c).intents):report{ { member = "b2", stats = { bytes = 700 * GB, capacity = 1000 * GB } },
       { topic = "t1", partition = 0, progress = { copied_bytes = 300 * GB, total_bytes = 400 * GB } } }
     assert.same({}, plan(c).intents)
-    local on_old_engine = veena.policy{ source = 'return (require "shipped.rebalance")', engine = "0.3.0" }
-    assert.same({}, veena.try(on_old_engine, c).intents)
   end)
+end)
+
+describe("a new replica that is nearly complete", function()
+  it("is not aborted for its own bytes by a Raft leader that has not seen the disk grow", function()
+    local l = layout{ { 1000, other = 500 }, { 1000, other = 540 }, { 1000, other = 685 } }
+    l:topic(1, function() return 300, { 1, 2 } end)
+    local coming = { id = "b3", coming = true, in_sync = false, replaces = "b2", copied = 0.95 }
+    table.insert(l.assignments[1].replicas, coming)
+    assert.same({}, plan(l:cluster()).intents)
+    coming.copied = 0.05
+    assert.matches("the disk of b3 would be 97%% full", plan(l:cluster()).intents[1].reason)
+  end)
+end)
+
+describe("the repair of a dead broker", function()
+  ---Returns the minutes from the start of the repair to its end.
+  ---@type fun(count: integer, is_replaced: boolean): integer
+  local function time_repair(count, is_replaced)
+    local l = layout(racked_disks(count, 2000)):topic(8 * count, function(p)
+      local turn = p // count
+      return 10, { p % count + 1, (p + 1 + 3 * turn) % count + 1, (p + 2 + 6 * turn) % count + 1 }
+    end)
+    local policies = { rebalance = veena.shipped("rebalance", { replace_dead_after_s = 300 }) }
+    local t = veena.timeline(policies, l:cluster(), { brokers = {} }):advance(60):silence("b1"):advance(90)
+    if is_replaced then
+      t:with{ members = { { id = "new", tags = { rack = "r1" }, stats = { bytes = 0, capacity = 2000 * GB } } } }
+    end
+    t:advance(210)
+    local minutes = 0
+    while minutes < 60 and veena.score(t.cluster).under_replicated > 0 do
+      t:advance(60)
+      minutes = minutes + 1
+    end
+    return minutes
+  end
+
+  for _, count in ipairs{ 6, 9, 18 } do
+    it(("is not slowed by an empty replacement among %d brokers"):format(count), function()
+      local alone = time_repair(count, false)
+      local replaced = time_repair(count, true)
+      figure("minutes of a repair among %d brokers: %d, and %d with a replacement", count, alone, replaced)
+      assert(alone > 0 and alone < 60 and replaced <= alone, alone .. " " .. replaced)
+    end)
+  end
 end)
 
 describe("a move whose target reports its progress without a total", function()

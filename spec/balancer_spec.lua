@@ -63,7 +63,7 @@ end
 
 local function rebalance_with(options)
   return veena.policy{ source = ([[--!veena 2
-    return { plan = function(c) return require("lib.balance").plan(c, %s) end }]]):format(options) }
+    return { plan = function(c) return require("engine").plan(c, %s) end }]]):format(options) }
 end
 
 describe("a member in maintenance", function()
@@ -237,7 +237,7 @@ describe("the balancer", function()
   it("rebuilds the replicas of a long-dead broker on request, but never a single copy", function()
     local f = Fleet.new("abcabc"):create(1, 12, 3):create(1, 6)
     f:kill(f.ids[1])
-    assert.equal(0, (f:settle()))
+    assert.equal(0, (f:settle(60)))
     f.rebalance = veena.shipped("rebalance", { replace_dead_after_s = 86400 })
     assert.equal(0, (f:settle()))
     assert.equal(6, (f:settle(86400)))
@@ -276,42 +276,22 @@ describe("the balancer", function()
     assert.matches("^blocked: .*goal replicas, blocked by constraints", r.reason)
   end)
 
-  it("takes goals in another order, and goals of the user's own", function()
+  it("takes goals in another order", function()
     local f = Fleet.new("aaab"):create(1, 12, 2)
     f.rebalance = rebalance_with[[{ goals = { "constraints", "replicas", "sites" } }]]
     f:settle()
     assert.equal(6, f:held(f.ids[4]))
     assert.matches("goal sites, blocked by replicas", f.reason)
-    local id = f:add("c")
-    f.rebalance = rebalance_with[[{ goals = { "constraints",
-      { name = "only_first", forbids = function(_, p) return p.partition > 0 end }, "replicas" } }]]
-    f:settle()
-    assert.equal(1, f:held(id))
-    assert.matches("blocked by only_first", f.reason)
   end)
 
   it("rejects invalid parameters", function()
-    for _, params in ipairs{ { goals = { "constraints", "rack" } }, { goals = { "sites" } }, { leaders = "on" },
+    for _, params in ipairs{ { goals = { "constraints", "rack" } }, { goals = { "constraints", { name = "mine" } } },
+      { goals = { "sites" } }, { leaders = "on" },
       { cooldown_s = -1 } } do
       local ok, fault = pcall(function() Fleet.new("-", { rebalance = params }):plan() end)
       assert.is_false(ok)
       assert.matches("invalid parameters", fault.message)
     end
-  end)
-
-  it("still serves policies that call lib.copies", function()
-    local f = Fleet.new("--"):create(1, 8, 3):create(1, 8)
-    f.rebalance = veena.policy{ source = [[local copies = require "lib.copies"
-      return { plan = function(c)
-        local plan = { intents = {}, budget = 4 }
-        assert(copies.begin(c, plan, c:members()))
-        copies.mend(c, plan)
-        copies.spread(c, plan)
-        return plan.intents
-      end }]] }
-    local id = f:add("--")
-    f:settle()
-    assert.same({ 6, 2 }, { f:held(id), f.c:counts(id).leads })
   end)
 end)
 

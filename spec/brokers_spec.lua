@@ -24,6 +24,16 @@ end
 local MOVE = { topic = "t", partition = 0, to = "c" }
 local REPLACE = { topic = "r", partition = 0, from = "b", to = "c" }
 
+describe("a topic that is added to realistic brokers", function()
+  it("reports its load once it is placed", function()
+    local b = veena.brokers(cluster())
+    b:with{ topics = { { name = "new", partitions = 1 } } }
+    b:set_load("new", 0, { rate = 5 })
+    b:run({}, 120)
+    assert.equal(5, b.cluster:assignment("new", 0).stats.rate)
+  end)
+end)
+
 describe("cluster:report", function()
   it("makes reports age, and stops them from following moves", function()
     local ideal = cluster()
@@ -140,5 +150,22 @@ describe("veena.brokers", function()
     assert.error_matches(function() veena.brokers(cluster(), { loss = 2 }) end, "loss must be a number from 0 to 1")
     assert.error_matches(function() veena.brokers(cluster()):set("x", {}) end, "no member 'x'")
     assert.error_matches(function() veena.simulate({}, cluster(), { mute = { "a" } }) end, "need realistic brokers")
+  end)
+end)
+
+describe("realistic workers", function()
+  it("report the shards that they take over from one that is silent, stops or crashes", function()
+    for _, event in ipairs{ "silence", "stop", "crash" } do
+      local description = { members = {}, topics = { { name = "jobs", partitions = 6 } }, assignments = {} }
+      for number = 0, 5 do
+        local id = "w" .. number % 3 + 1
+        description.members[number % 3 + 1] = { id = id, kind = "worker" }
+        description.assignments[number + 1] = { topic = "jobs", partition = number, owner_id = id, stats = { cpu = 1 } }
+      end
+      local t = veena.timeline({}, veena.cluster(description), { brokers = {} }):advance(60)
+      for _, a in ipairs(t[event](t, "w1"):advance(600).cluster:assignments("jobs")) do
+        assert.equal(1, a.stats and a.stats.cpu, event)
+      end
+    end
   end)
 end)

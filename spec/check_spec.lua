@@ -136,7 +136,7 @@ describe("the checker", function()
   it("only warns about a policy that ignores disks, unless it is strict", function()
     local blind = veena.policy{ source = [[--!veena 2
       return { plan = function(c)
-        return require("lib.balance").plan(c, { goals = { "constraints", "sites", "replicas" } })
+        return require("engine").plan(c, { goals = { "constraints", "sites", "replicas" } })
       end }]] }
     local failure = veena.check(blind, { properties = { "disks" } }).failures[1]
     assert.matches("fills m%d+ to %d+%%", failure.message)

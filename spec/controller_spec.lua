@@ -188,12 +188,11 @@ describe("a selector", function()
 end)
 
 describe("a described cluster", function()
-  it("has the newest format, unless it names an older one", function()
+  it("has the newest format, or that of the previous release if it names an older one", function()
     assert.is_nil(veena.json(veena.describe(pair())).format)
-    local old = fleet(3, { partitions = 3, replicas = 3 }, { format = 4 })
-    local t = veena.timeline({}, old):crash("b1"):advance(5):restart("b3"):slow("b2"):advance(20)
-    assert.same({ {}, 4 }, { t.report.verdicts, veena.json(veena.describe(t.cluster)).format })
-    assert.matches("every server must be upgraded", t.report.refused_verdicts.held_back)
+    for _, format in ipairs{ 4, 8 } do
+      assert.equal(8, veena.json(veena.describe(veena.cluster{ format = format })).format)
+    end
     assert.error_matches(function() veena.cluster{ format = 99 } end, "format must be 1 to")
   end)
 

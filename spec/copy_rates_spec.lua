@@ -176,16 +176,6 @@ describe("plan.recent", function()
     assert.matches("known for 600", veena.try(cautious, uneven{ leader_for_s = 9000 }).reason)
   end)
 
-  it("leaves its name to a rule of 0.7.0 that keeps notes under it", function()
-    local once_each = rules[[{ name = "once", causes = { "transfer" }, may_start = function(plan, move)
-      plan.recent = plan.recent or {}
-      local is_first = not plan.recent[move.to.id]
-      plan.recent[move.to.id] = true
-      return is_first
-    end }]]
-    assert.equal(2, #veena.try(once_each, uneven()).intents)
-  end)
-
   it("refuses a period that it cannot know", function()
     local daily = rules[[{ name = "daily", causes = { "transfer" },
       may_start = function(plan) return plan.recent(86400).transfers < 9 end }]]

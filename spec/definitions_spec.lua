@@ -8,8 +8,8 @@ local function read(path)
 end
 
 local DEFINITIONS = ""
-for _, path in ipairs{ "goal_types", "policy/types/policies", "policy/types/liveness", "policy/types/rebalance",
-  "policy/types/kit" } do
+for _, path in ipairs{ "policy/goal_types", "policy/types/policies", "policy/types/liveness",
+  "policy/types/rebalance", "policy/types/kit" } do
   for _, text in pairs(dofile("lua/" .. path .. ".lua")) do
     DEFINITIONS = DEFINITIONS .. text .. "\n"
   end

@@ -4,7 +4,7 @@ local veena = require "veena.spec"
 
 local function describe_cluster()
   return {
-    now = 1000, index = 50, leader = "n1", term = 2, leader_for_s = 9, format = 6, settings = { max_moves = 2 },
+    now = 1000, index = 50, leader = "n1", term = 2, leader_for_s = 9, format = 8, settings = { max_moves = 2 },
     servers = { { id = "n1" } }, pending = { { member = "a", partitions = 1 } },
     members = { { id = "a", kind = "broker", features = { "lease" }, silent_s = 1, status_since = 5,
       stats = { rate = 1 }, smoothed = { rate = 7 }, ledger = { bytes = 5, capacity = 9, freeing = 2, reports = 3 },

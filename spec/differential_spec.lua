@@ -1,4 +1,4 @@
--- Compare policy API 2 with the stock Lua 5.4 that runs this spec. SEED and ROUNDS select other cases.
+-- Compare the policy language with the stock Lua 5.4 that runs this spec. SEED and ROUNDS select other cases.
 
 local veena = require "veena.spec"
 
@@ -147,7 +147,7 @@ local TEMPLATES = {
   },
 }
 
-describe("API 2 agrees with Lua 5.4 on", function()
+describe("the policy language agrees with Lua 5.4 on", function()
   for name, templates in pairs(TEMPLATES) do
     it(name, function()
       for seed = SEED, SEED + ROUNDS - 1 do

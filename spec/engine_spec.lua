@@ -35,7 +35,8 @@ describe("the table that hooks get", function()
     forbids = function(plan, _, m) return plan.NAME[m.id] == "old" end]]
 
   for name in ("pools pool_of draining survey totals read topics partitions holders led rules costs work spent bytes "
-    .. "obstacles note waiting budget outcome holdings flight cause errors batch extra groups"):gmatch("%S+") do
+    .. "obstacles note waiting budget outcome holdings flight cause errors batch extra groups "
+    .. "goals intents moving new_topic role seed slots weighted"):gmatch("%S+") do
     it("keeps a goal's notes under the name " .. name, function()
       local layout = layout_with((RETIRE:gsub("NAME", name)))
       local report, final = veena.simulate({ layout = layout }, c)
@@ -57,27 +58,6 @@ describe("the table that hooks get", function()
     assert.equal("c", r.intents[1].leader)
   end)
 
-  it("keeps those of a goal of 0.3.0, which also reads the slots and the intents", function()
-    local policy = veena.policy{ source = API .. [[
-      local model = require "lib.balance_model"
-      local goal = { name = "mine", prepare = function(plan) plan.pools, plan.work = "mine", 0 end,
-        plan = function(plan)
-          model.move(plan, model.partition(plan, "t", 0), plan.by_id.a, plan.by_id.b, "asked for")
-          print(plan.pools, plan.slots, #plan.intents)
-        end }
-      return { plan = function(cluster)
-        return require("lib.balance").plan(cluster, { goals = { "constraints", goal, "replicas" } })
-      end }]] }
-    local r = veena.try(policy, c)
-    assert.same({ "mine\t7\t1", 2 }, { r.logs[1], #r.intents })
-  end)
-
-  it("works with lib.balance_model in a layout", function()
-    local layout = layout_with[[forbids = function(plan, p, m)
-      return m.id == "c" and require("lib.balance_model").count(plan, m, p.topic) >= 1 end]]
-    assert.equal(1, select(2, veena.simulate({ layout = layout }, c)):counts("c").owned)
-  end)
-
   it("lists a server that owns a partition among the brokers, even while that partition is examined", function()
     local servers = cluster("abc", "abc", { servers = { { id = "a" }, { id = "b" }, { id = "c" } } })
     local layout = layout_with "forbids = function(plan) assert(#plan.brokers == 3) end"
@@ -91,7 +71,6 @@ describe("the table that hooks get", function()
       table.remove(plan.eligible)
       plan.by_id.a = nil
       plan.options.cooldown_s = 1 << 40
-      table.insert(plan.intents, "mine")
     end]]
     assert.same(veena.try(rebalance, uneven).intents, veena.try(rebalance, uneven, { layout = layout }).intents)
   end)
@@ -108,41 +87,22 @@ describe("an edited policy", function()
     return veena.policy{ source = source:sub(1, at - 1) .. line .. "\n" .. source:sub(at) }
   end
 
-  for line, moves in pairs{
-    ["assert(#plan.draining == 0 and plan.moving == 0 and plan.budget == nil)"] = 6,
-    ["plan.slots = math.min(plan.slots, 1)"] = 1,
-    ["plan.options.cooldown_s = 1 << 40"] = 0,
-    ["plan.is_over = true"] = 0,
-    ["plan.is_over = true plan:repair_and_drain() plan.is_over = nil"] = 6,
-    ["plan.frozen = true plan:repair_and_drain() plan.frozen = nil"] = 6,
-    ["plan.is_early = true"] = 0,
-    ["plan.moving = 1 plan:improve(plan.goals[6]) assert(plan.moving == 9)"] = 6,
-    ["plan.bytes = 7 plan.transfers = nil assert(plan.bytes == 7)"] = 6,
-    ["plan.slots = 2 require('lib.balance_model').move(plan, plan:partition('t', 0), plan.by_id.a, plan.by_id.b)"] = 2,
-    ["assert(plan.options.mine) plan.frozen = plan.calls == 1"] = 0,
-    ["plan.improve = function() end"] = 0,
-    ["plan.options.frozen = true"] = 0,
-    ["plan.frozen = require('lib.balance_model').count(plan, plan.by_id.a, 't') == 18"] = 0,
-    ["plan.frozen = plan:count(plan.by_id.a, 't') == 18"] = 0,
-  } do
-    it("can still steer the rebalance: " .. line, function()
-      local layout = layout_with [[prepare = function(plan)
-          plan.frozen, plan.calls, plan.options.mine = false, 1, 1
-        end,
-        accepts = function(plan) return not (plan.frozen or plan.options.frozen) end]]
-      local policy = edited("rebalance", "  plan:repair_and_drain(", line)
-      assert.equal(moves, #veena.try(policy, c, { layout = layout }).intents)
-    end)
-  end
+  it("chooses the steps of a rebalance", function()
+    assert.equal(6, #veena.try(edited("rebalance", "  plan:repair_and_drain(", "assert(plan.now == cluster.now)"), c)
+      .intents)
+    assert.same({}, veena.try(edited("rebalance", "  plan:repair_and_drain(", "plan.improve = type"), c).intents)
+  end)
 
-  it("can still count replicas in a placement, and share values with the hooks", function()
-    local policy = edited("placement", "  local owners, reason =",
-      "assert(plan:count(plan.brokers[1], 't') == 18) table.remove(candidates, 1) plan.avoid = plan.retired " ..
-      "plan.bytes = 7 assert(plan.bytes == 7)")
-    local layout = layout_with [[prepare = function(plan) plan.retired = "c" end,
-      forbids = function(plan, _, m) return plan.new_topic.name == "u" and m.id == plan.avoid end]]
-    local r = veena.try(policy, c:with{ topics = { { name = "u", partitions = 2 } } }, { topic = "u", layout = layout })
-    assert.same({ "b", "b" }, { r.intents[1].to, r.intents[2].to })
+  it("filters the candidates of a placement, with or without hooks", function()
+    local policy = edited("placement", "  local owners, reason =", [[
+      for i = #candidates, 1, -1 do
+        if candidates[i].id ~= "b" then table.remove(candidates, i) end
+      end]])
+    for _, layout in ipairs{ veena.shipped("layout"), layout_with "cost = function() return 0 end" } do
+      local r = veena.try(policy, c:with{ topics = { { name = "u", partitions = 2 } } },
+        { topic = "u", layout = layout })
+      assert.same({ "b", "b" }, { r.intents[1].to, r.intents[2].to })
+    end
   end)
 end)
 
@@ -177,7 +137,7 @@ describe("the outcome of a pass", function()
       topics = { { name = "t", partitions = 2, stateless = true } },
       assignments = { { topic = "t", partition = 0, owner_id = "a" }, { topic = "t", partition = 1, owner_id = "a" } } }
     local r = veena.try(rebalance, c)
-    assert.same({ "1 moves to balance 2 members", "1 moves to balance 2 workers" }, { r.reason, r.summary })
+    assert.same({ "1 moves to balance 2 members", "1 move to balance 2 workers" }, { r.reason, r.summary })
     assert.same({ "planned", { "replicas" } }, { r.state, r.planned_by })
   end)
 
@@ -251,14 +211,15 @@ describe("the defaults", function()
   it("of the engine are those of rebalance.lua, whatever a policy does to that table", function()
     local policy = veena.policy{ source = API .. [[
       require("shipped.rebalance").params.tolerance = 5
-      return { plan = function(cluster)
-        return {}, tostring(require("engine").begin_rebalance(cluster).options.tolerance)
-      end }]] }
-    assert.equal(tostring(veena.params(rebalance).tolerance), veena.try(policy, cluster("ab", "ab")).reason)
+      return { plan = function(cluster) return require("engine").plan(cluster) end }]] }
+    local layout = layout_with
+      "prepare = function(plan) print(plan.params.tolerance) end, cost = function() return 0 end"
+    local r = veena.try(policy, cluster("ab", "ab"), { layout = layout })
+    assert.equal(tostring(veena.params(rebalance).tolerance), r.logs[1])
   end)
 
   it("of the settings that are also parameters are those of a new cluster", function()
-    local defaults = dofile("policies/compat/fleet_params.lua")
+    local defaults = dofile("policies/engine/read/fleet_params.lua")
     for i = 1, #defaults, 2 do
       assert.equal(veena.cluster{}:setting(defaults[i]), defaults[i + 1])
     end

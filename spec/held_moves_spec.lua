@@ -30,7 +30,7 @@ describe("while a rule holds the moves", function()
 
   it("a simulation ends at once, and lists what will follow", function()
     local report, final, later = veena.simulate({ rebalance = window }, closed)
-    assert.same({ true, "held", 1, 0 }, { report.converged, report.state, report.passes, #report.moves })
+    assert.same({ false, "held", 1, 0 }, { report.converged, report.state, report.passes, #report.moves })
     assert.same({ true, 2, 2000 }, { report.held.converged, #report.held.moves, report.held.bytes })
     assert.same({ 4, 0 }, { report.after.replicas.spread, report.held.after.replicas.spread })
     assert.same({ a = 4 }, final:holders("t"))
@@ -39,7 +39,7 @@ describe("while a rule holds the moves", function()
 
   it("so does one with realistic brokers", function()
     local report = veena.simulate({ rebalance = window }, closed, { brokers = {} })
-    assert.same({ true, 0, 2 }, { report.converged, #report.moves, #report.held.moves })
+    assert.same({ false, 0, 2 }, { report.converged, #report.moves, #report.held.moves })
     assert.is_true(report.seconds < 3600)
   end)
 

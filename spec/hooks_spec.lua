@@ -144,19 +144,6 @@ describe("every hook", function()
     local c = veena.cluster(d):after{ seconds = 20, silent = { "b1" } }
     assert_shown(veena.try(liveness, c, { member = "b1" }).logs, "2023 7 b1 6 0 2")
   end)
-
-  it("of a stored goal keeps its own notes under the name `params`", function()
-    for _, body in ipairs{
-      'pl.params = pl.params or { disk = "hdd" } return m.tags.disk == pl.params.disk',
-      'if pl.params==nil then pl.params={ disk = "hdd" } end return m.tags.disk == pl.params.disk',
-      'if not pl.params then pl.params, pl.seen = { disk = "hdd" }, {} end return m.tags.disk == pl.params.disk',
-      'local s = pl s["params"] = s.params or { disk = "hdd" } return m.tags.disk == s.params.disk',
-      '-- pl.params = is only a comment\n if not pl.params then return false end return m.tags.disk == "hdd"',
-    } do
-      local layout = extend("layout", ("forbids = function(pl, _, m) %s end"):format(body))
-      assert.equal("b1", plan({ layout = layout }, veena.cluster(describe_fleet(12))).intents[1].from)
-    end
-  end)
 end)
 
 describe("the spelling of a rule", function()

@@ -11,7 +11,7 @@ local WALL_S = 2 -- of a run in specs
 
 -- The fault of a policy whose `place` (or `fn`) has this body.
 local function fault_of(body, fn)
-  local source = ("return { %s = function(c) %s end }"):format(fn or "place", body)
+  local source = ("--!veena 2\nreturn { %s = function(c) %s end }"):format(fn or "place", body)
   local p = veena.policy{ source = source, name = "hostile.lua" }
   local began = os.clock()
   local ok, e = pcall(function() return veena.try(p, cluster, { topic = "t", partitions = { 1 }, member = "a" }) end)
@@ -56,7 +56,7 @@ describe("endless work (F39) ends by its budget:", function()
     ["two functions that call each other in tail position"] =
       "local f, g function f() return g() end function g() return f() end f()",
     ["many long searches"] = "local s = ('a'):rep(65000) while true do string.find(s, 'b') end",
-    ["many globs"] = "local s = ('a'):rep(60000) while true do string.match(s, ('*a'):rep(20) .. 'b') end",
+    ["many globs"] = "local s = ('a'):rep(60000) while true do veena.glob(s, ('*a'):rep(20) .. 'b') end",
     ["many sorts"] = "local t = {} for i = 1, 20000 do t[i] = i end while true do table.sort(t) end",
     ["insertions at the front"] = "local t = {} while true do table.insert(t, 1, 1) end",
     ["removals from the front"] =
@@ -151,12 +151,11 @@ describe("what is no answer is a fault:", function()
     ["a copy that is a number"] = "return { [1] = { 'a', 7 } }",
   })
 
-  it("an answer about a member that is not a word", function()
-    for _, body in ipairs{ "return 1", "return 'alive'", "return {}", "return true" } do
-      assert.has_error(function()
-        veena.try(veena.policy{ source = ("return { judge = function() %s end }"):format(body) }, cluster,
-          { member = "a" })
-      end)
+  it("an answer about a member that is not a verdict", function()
+    for _, body in ipairs{ "return 1", "return 'alive'", "return { 'dead' }", "return true" } do
+      local source = ("return { rules = { { name = 'a', decide = function() %s end } } }"):format(body)
+      local ok, fault = pcall(veena.try, veena.policy{ source = source }, cluster, { member = "a" })
+      assert.same({ false, "runtime" }, { ok, fault.kind })
     end
   end)
 

@@ -249,12 +249,13 @@ end)
 
 describe("the engine", function()
   -- These run no rebalance, or pass the values on to a user's code, under which no plan is final.
-  local EXEMPT = { clock = true, place = true, liveness = true, verdicts = true, exposure = true, rule_calls = true }
+  local EXEMPT = { clock = true, place = true, liveness = true, verdicts = true, exposure = true, rule_calls = true,
+    steps = true }
   local READS = { "plan%.now", "plan%.seed", "cluster%.now", "cluster%.index", "cluster%.leader_for_s", "os%.time",
     "os%.date", "[.:]random%(" }
 
   it("reads the time and the seed only through clock.lua", function()
-    local listing <close> = assert(io.popen("ls policies/engine/*.lua policies/rules/*.lua policies/layout.lua"))
+    local listing <close> = assert(io.popen("find policies/engine policies/rules policies/layout.lua -name \\*.lua"))
     local found = {}
     for path in listing:lines() do
       for line in io.lines(path) do
@@ -265,6 +266,6 @@ describe("the engine", function()
         end
       end
     end
-    assert.same({ "policies/engine/goals.lua: cluster%.now" }, found) -- It sets plan.now.
+    assert.same({ "policies/engine/read/goals.lua: cluster%.now" }, found) -- It sets plan.now.
   end)
 end)

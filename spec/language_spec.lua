@@ -1,8 +1,8 @@
--- What policy API 2 adds to or restricts in Lua 5.4, and how it coexists with API 1.
+-- What the policy language adds to or restricts in Lua 5.4.
 
 local veena = require "veena.spec"
 
-local API1, API2 = "", "--!veena 2\n"
+local MARKER = "--!veena 2\n"
 local cluster = veena.cluster{ now = 1700000000, members = { "a", "b" }, topics = { "t" } }
 
 local function policy(marker, body, lib)
@@ -20,13 +20,11 @@ local function fails(text, ...)
   return fault
 end
 
-describe("the API marker", function()
+describe("the first line", function()
   local PROBE = "{ ('a.b'):match('a.'), (string.find('a.b', '.')), (pcall(function() return '1' + 1 end)) }"
-  local RESULT = { [API1] = { false, 2, false }, [API2] = { "a.", 1, true } }
 
   it("tolerates a byte order mark, blank lines and CRLF", function()
-    assert.same(RESULT[API2], run("\xef\xbb\xbf\r\n--!veena 2 \r\n", "return " .. PROBE))
-    assert.same(RESULT[API1], run("--!veena 1\n", "return " .. PROBE))
+    assert.same({ "a.", 1, true }, run("\xef\xbb\xbf\r\n--!veena 2 \r\n", "return " .. PROBE))
   end)
 
   it("rejects an unknown version", function()
@@ -35,13 +33,10 @@ describe("the API marker", function()
     end
   end)
 
-  it("applies to each module separately, also in callbacks", function()
-    for outer in pairs(RESULT) do
-      for inner in pairs(RESULT) do
-        local lib = { m = inner .. "return function(f) return { f(), " .. PROBE .. " } end" }
-        assert.same({ RESULT[outer], RESULT[inner] },
-          run(outer, "return require 'lib.m'(function() return " .. PROBE .. " end)", lib))
-      end
+  it("is not needed by code that cannot be misread", function()
+    for _, marker in ipairs{ "", "--!veena 1\n" } do
+      assert.same({ "a-b", 2 }, run(marker, "shared = 2 return { (('a.b'):gsub('%.', '-')), require 'lib.m' }",
+        { m = marker .. "return shared" }))
     end
   end)
 
@@ -50,14 +45,14 @@ describe("the API marker", function()
     local count = 0
     for path in files:lines() do
       local file <close> = assert(io.open(path))
-      assert.equal(API2, file:read("L"), path)
+      assert.equal(MARKER, file:read("L"), path)
       count = count + 1
     end
     assert(count > 0)
   end)
 end)
 
-describe("API 2", function()
+describe("the language", function()
   it("names each restriction", function()
     for name, body in pairs{
       io = "io.write('x')", debug = "debug.traceback()", coroutine = "require('coroutine').wrap(print)",
@@ -69,65 +64,65 @@ describe("API 2", function()
       isdst = "os.time{ year = 2000, month = 1, day = 1, isdst = true }",
       __index = "return { setmetatable({}, { __index = { topic = 't' } }) }",
     } do
-      fails(name .. " is not available in", API2, body)
+      fails(name .. " is not available in", MARKER, body)
     end
   end)
 
   it("has every name of the standard libraries", function()
     for _, library in ipairs{ "string", "table", "math", "utf8", "os" } do
       for name, value in pairs(_G[library]) do
-        assert.equal(type(value), run(API2, ("return type(%s.%s)"):format(library, name)), name)
+        assert.equal(type(value), run(MARKER, ("return type(%s.%s)"):format(library, name)), name)
       end
     end
   end)
 
   it("hides the host's metatables", function()
-    assert.same({}, run(API2, "return { getmetatable(c), getmetatable(c:members()) }"))
+    assert.same({}, run(MARKER, "return { getmetatable(c), getmetatable(c:members()) }"))
   end)
 
   it("keeps a table strong if __mode is added later", function()
-    assert.is_true(run(API2, [[local mt = {} local t = setmetatable({ {} }, mt) mt.__mode = "v"
+    assert.is_true(run(MARKER, [[local mt = {} local t = setmetatable({ {} }, mt) mt.__mode = "v"
       for _ = 1, 100000 do local _ = {} end
       return t[1] ~= nil]]))
   end)
 
   it("frees what next keeps for a table", function()
-    local p = policy(API2, "for _ = 1, 5000 do next{ ('x'):rep(40):byte(1, -1) } end return {}")
+    local p = policy(MARKER, "for _ = 1, 5000 do next{ ('x'):rep(40):byte(1, -1) } end return {}")
     assert(veena.try(p, cluster).bytes < 4 << 20)
   end)
 
   it("keeps globals private to a run and to a policy", function()
-    local placement = veena.policy{ source = API2 .. "n = 7 return { allowed = function() return n == 7 end }" }
-    local p = policy(API2, "n = (n or 0) + 1 assert(c:allowed('t', 0, 'a')) return {}, tostring(n)")
+    local placement = veena.policy{ source = MARKER .. "n = 7 return { allowed = function() return n == 7 end }" }
+    local p = policy(MARKER, "n = (n or 0) + 1 assert(c:allowed('t', 0, 'a')) return {}, tostring(n)")
     for _ = 1, 2 do
       assert.equal("1", veena.try(p, cluster, { placement = placement }).reason)
     end
   end)
 
   it("loads modules as Lua does", function()
-    local lib = { quiet = API2 .. "name = ...", broken = API2 .. "error('no', 0)" }
-    assert.same({ true, true, "lib.quiet", false, false, "no" }, run(API2, [[return {
+    local lib = { quiet = MARKER .. "name = ...", broken = MARKER .. "error('no', 0)" }
+    assert.same({ true, true, "lib.quiet", false, false, "no" }, run(MARKER, [[return {
       require "lib.quiet", require "lib.quiet", name, pcall(require, "lib.broken"), pcall(require, "lib.broken"),
     }]], lib))
   end)
 
   it("finds the functions that a policy inherits", function()
-    local source = API2 .. "return setmetatable({}, { __index = { plan = function() return {}, 'base' end } })"
+    local source = MARKER .. "return setmetatable({}, { __index = { plan = function() return {}, 'base' end } })"
     assert.equal("base", veena.try(veena.policy{ source = source }, cluster).reason)
   end)
 
   it("uses the decision's log, time and seed", function()
-    assert.same({ "1\tnil", "x" }, veena.try(policy(API2, "print(1, nil) c:log('x') return {}"), cluster).logs)
-    assert.same({ 1700000000, "2023-11-14 22:13:20", 1700000000, 86400 * 31 + 43200, 2 }, run(API2, [[
+    assert.same({ "1\tnil", "x" }, veena.try(policy(MARKER, "print(1, nil) c:log('x') return {}"), cluster).logs)
+    assert.same({ 1700000000, "2023-11-14 22:13:20", 1700000000, 86400 * 31 + 43200, 2 }, run(MARKER, [[
       local date = { year = 1970, month = 1, day = 32 }
       return { os.time(), os.date("%F %T"), os.time(os.date("*t")), os.time(date), date.month }]]))
-    local dice = policy(API2, "return math.random(0)")
-    assert.equal(dice.plan(cluster), run(API2, "math.random() math.randomseed() return math.random(0)"))
+    local dice = policy(MARKER, "return math.random(0)")
+    assert.equal(dice.plan(cluster), run(MARKER, "math.random() math.randomseed() return math.random(0)"))
     assert.not_equal(dice.plan(cluster), (dice.plan(cluster:with{ members = { "c" } })))
   end)
 
   it("sorts stably, and iterates table keys in order of creation", function()
-    assert.equal(2000, run(API2, [[local list, set, n = {}, {}, 0
+    assert.equal(2000, run(MARKER, [[local list, set, n = {}, {}, 0
       for i = 1, 2000 do list[i] = { id = i, w = i % 1000 < 2 and 0 or 1 + i % 7 } end
       table.sort(list, function(a, b) return a.w > b.w end)
       for i, b in ipairs(list) do
@@ -147,7 +142,7 @@ describe("API 2", function()
   } do
     it("charges linearly for " .. work, function()
       local function cost(n)
-        return veena.try(policy(API2, ([[local n, list, set = %d, {}, {} local text = ("word "):rep(n)
+        return veena.try(policy(MARKER, ([[local n, list, set = %d, {}, {} local text = ("word "):rep(n)
           for i = 1, n do list[i], set["k" .. i] = i, i end %s return {}]]):format(n, work)), cluster).instructions
       end
       assert(cost(16000) < 9 * cost(2000))
@@ -155,22 +150,19 @@ describe("API 2", function()
   end
 end)
 
-describe("a misspelt option or filter value", function()
+describe("a misspelt filter value", function()
   for text, call in pairs{
     ["status must be alive or dead, not 'up'"] = "c:members{ status = 'up' }",
     ["kind must be broker or server"] = "c:members{ kind = 1 }",
     ["draining must be true or false"] = "c:members{ draining = 'no' }",
-    ["no option 'weights'"] = "require('lib.balance').plan(c, { weights = 1 })",
-    ["no option 'sites'"] = "require('lib.spread').place(c, c:topic('t'), {}, { sites = 1 })",
   } do
-    it("is an error only in API 2: " .. call, function()
-      fails(text, API2, "return " .. call)
-      assert.same({}, run(API1, "return " .. call))
+    it("is an error: " .. call, function()
+      fails(text, MARKER, "return " .. call)
     end)
   end
 end)
 
-describe("hostile API 2 code ends within its budget:", function()
+describe("hostile code ends within its budget:", function()
   local SPIN = "local function spin() while true do end end "
   local ENDLESS = "setmetatable({}, { __len = function() return 1 << 62 end, __index = type, __newindex = type })"
   for name, body in pairs{
@@ -199,7 +191,7 @@ describe("hostile API 2 code ends within its budget:", function()
     ["printing"] = "local s = ('x'):rep(1e4) while true do print(s) end",
   } do
     it(name, function()
-      local p = veena.policy{ source = API2 .. SPIN .. "return { admit = function(_, r) if r then return true end "
+      local p = veena.policy{ source = MARKER .. SPIN .. "return { admit = function(_, r) if r then return true end "
         .. body .. " end }" }
       local ok, fault = pcall(p.admit, cluster)
       assert.is_false(ok)
@@ -209,6 +201,6 @@ describe("hostile API 2 code ends within its budget:", function()
   end
 
   it("recursion through C functions", function()
-    fails("stack overflow", API2, "local function f() string.gsub('a', '.', f) end f()")
+    fails("stack overflow", MARKER, "local function f() string.gsub('a', '.', f) end f()")
   end)
 end)

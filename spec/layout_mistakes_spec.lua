@@ -186,29 +186,3 @@ describe("a member", function()
     assert.matches("did you mean 'draining'", veena.try(policy, BASE, { member = "a1" }).warnings[1])
   end)
 end)
-
-describe("a policy's engine", function()
-  local function is_old(text, lib, engine)
-    local source = ('--!veena 2\n%s\nreturn (require "shipped.placement")'):format(text)
-    return veena.inspect(veena.policy{ source = source, lib = lib, engine = engine }).needs_v0_3
-  end
-
-  it("is that of 0.3.0 if the policy or a module names an internal module of it", function()
-    assert.is_true(is_old 'require "lib.copies"')
-    assert.is_true(is_old "local dashes = '--'; pcall(require, [[lib.copies]])")
-    assert.is_true(is_old("", { mine = "return require('lib.balance_fleet')" }))
-    assert.is_false(is_old 'require "lib.spread"')
-    assert.is_false(veena.inspect(REBALANCE).needs_v0_3)
-  end)
-
-  for name, case in pairs{
-    ["a comment"] = { '-- "lib.copies" is gone' },
-    ["a long comment"] = { '--[==[\nrequire "lib.copies"\n]==]' },
-    ["a module of its own"] = { 'require "lib.copies"', { copies = "return { wanted = 3 }" } },
-  } do
-    it("depends on " .. name .. " only in a version that 0.4.0 has stored", function()
-      assert.is_false(is_old(case[1], case[2]))
-      assert.is_true(is_old(case[1], case[2], "unrecorded"))
-    end)
-  end
-end)

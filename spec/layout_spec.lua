@@ -3,8 +3,6 @@
 local veena = require "veena.spec"
 
 local GB = 1e9
-local FIRST_SEED = tonumber(os.getenv("SEED")) or 1
-local SEEDS = os.getenv("SCALE") == "full" and 200 or 12
 
 local function layout(goal, params)
   return veena.policy({ source = ('--!veena 2\nreturn require("shipped.layout").with(%s)'):format(goal or "") }, params)
@@ -92,20 +90,11 @@ describe("a mistake in a goal", function()
       end }]] }, BASE, {})
     assert.matches("the goal mine: it follows sites in the list", fault.message)
   end)
-
-  it("is only a warning in a policy with goals of its own", function()
-    local r = veena.try(veena.policy{ source = [[--!veena 2
-      local mine = { name = "mine", forbid = type }
-      return { plan = function(c)
-        return require("lib.balance").plan(c, { goals = { "constraints", mine, "replicas" } })
-      end }]] }, BASE)
-    assert.matches("mine.*'forbid'", r.warnings[1])
-  end)
 end)
 
 describe("a hook", function()
   it("receives every field that the editor types declare, in all three policies", function()
-    local types, checks = dofile("lua/goal_types.lua")["goals.lua"] .. "\n", {}
+    local types, checks = dofile("lua/policy/goal_types.lua")["goals.lua"] .. "\n", {}
     for class, name in pairs{ Plan = "plan", Partition = "p", Member = "m" } do
       for field in types:match("@class layout%." .. class .. "\n(.-)\n\n"):gmatch("@field ([%w_]+) ") do
         checks[#checks + 1] = ("assert(%s.%s ~= nil, '%s')"):format(name, field, field)
@@ -151,20 +140,12 @@ describe("what a rule forbids", function()
     assert.matches("^blocked: .*goal mine", report.reason)
   end)
 
-  for name, policies in pairs{
-    allowed = { placement = veena.policy{ source = [[return { place = require("shipped.placement").place,
-      allowed = function(_, _, _, m) return m.id ~= "a1" end }]] } },
-    mine = { rebalance = veena.policy{ source = ([[--!veena 2
-      return { plan = function(c)
-        return require("lib.balance").plan(c, { goals = { "constraints", %s, "sites", "replicas" } })
-      end }]]):format(NOT_A1) } },
-  } do
-    it("is reported and stays if the rule is of a released policy: " .. name, function()
-      local _, report = settle(policies, BASE)
-      assert.same({ {}, { [name] = 7 } }, { report.moves, violations(report.after) })
-      assert.matches("stays, although a1 .*rule " .. name, report.reason)
-    end)
-  end
+  it("is reported and stays if it is `allowed` that forbids it", function()
+    local _, report = settle({ placement = veena.policy{ source = [[return { place = require("shipped.placement").place,
+      allowed = function(_, _, _, m) return m.id ~= "a1" end }]] } }, BASE)
+    assert.same({ {}, { allowed = 7 } }, { report.moves, violations(report.after) })
+    assert.matches("stays, although a1 .*rule allowed", report.reason)
+  end)
 
   it("includes a shared site that cannot be avoided", function()
     local _, report = settle({}, place(fleet("a1 a2 b1", { { name = "t", partitions = 4, replicas = 3 } })))
@@ -211,7 +192,7 @@ describe("the fleet settings", function()
           m.tags.zone = m.id:sub(2)
         end
       end)
-    local policy = veena.policy{ source = 'return { place = require("lib.spread").place }' }
+    local policy = veena.policy{ source = 'return { place = require("engine").place }' }
     assert.equal(0, veena.score((veena.settle({ placement = policy }, c)), { site_tag = "zone" }).site_violations)
   end)
 end)
@@ -293,92 +274,29 @@ describe("rules together", function()
   end)
 end)
 
--- Naming an internal module selects the library of 0.3.0.
-describe("an upgrade", function()
-  local function released(kind, params)
-    return veena.policy({ source = ('require "lib.balance_fleet" return (require "shipped.%s")'):format(kind) }, params)
-  end
-
-  local function draw(seed)
-    math.randomseed(seed)
-    local members, topics, racks = {}, {}, math.random(4)
-    for i = 1, math.random(4, 14) do
-      members[i] = { id = "m" .. i, tags = { rack = "r" .. math.random(racks), row = "w" .. math.random(2),
-        size = tostring(math.random(2)) } }
-    end
-    for i = 1, math.random(5) do
-      topics[i] = { name = "t" .. i, partitions = math.random(30), replicas = math.random(3) }
-    end
-    local rules = { {}, {}, { weight_tag = "size" }, { subsite_tags = "row" }, { leader_site = "r1" },
-      { max_per_broker = 20 }, { keep_apart = { { "t1", "t2" } } } }
-    return veena.cluster{ members = members, topics = topics }, rules[seed % #rules + 1]
-  end
-
-  it("corrects only skewed leaders in a fleet that the last release has settled", function()
-    for seed = FIRST_SEED, FIRST_SEED + SEEDS - 1 do
-      local c, params = draw(seed)
-      local old = { placement = released("placement", params), rebalance = released("rebalance") }
-      assert(veena.inspect(old.rebalance).needs_v0_3)
-      c = settle(old, c, { add = seed % 3 })
-      if seed % 2 == 0 then
-        c = edit(c, function(state)
-          for _, a in ipairs(state.assignments) do
-            a.stats = { bytes = math.random(20) * GB }
-          end
-        end)
-      end
-      c = settle(old, settle(old, c), { wait_s = 3600 })
-      local placement = veena.shipped("placement", params)
-      local _, report = settle({ placement = placement }, c)
-      assert.same({}, report.moves, "seed " .. seed)
-      local intents = veena.try(veena.shipped("rebalance"), c, { placement = placement }).intents
-      assert.equal(#intents, report.leader_changes, "seed " .. seed)
-      for _, intent in ipairs(intents) do
-        assert(intent.reason:find("^%S+ leads %d+ of t%d, ") or intent.reason:find("^in exchange for "),
-          ("seed %d: %s"):format(seed, intent.reason))
-      end
-    end
-  end)
-
-  -- The source of 0.3.0 with one more parameter, on that release's library or on the engine.
-  local function edited(kind, assignment, is_old, params)
-    local file <close> = assert(io.open(("policies/compat/v0_3/%s.lua"):format(kind)))
-    local source = file:read("a"):gsub("\nreturn " .. kind, ("\n%s%s.params.%s%%0"):format(
-      is_old and 'require "lib.balance_fleet" ' or "", kind, assignment))
-    return veena.policy({ source = source }, params)
-  end
-
-  for _, case in ipairs{ { "site_tag", '"row"', "row", '"rack"' }, { "weight_tag", '"size"', "size", '""' },
-    { "subsite_tags", '"row"', "row", '""' }, { "pool_tag", '"row"', "row", '""' }, { "max_disk", "0.4", 0.4, "0.85" },
-    { "leader_site", '"r1"', "r1", '""' }, { "max_per_broker", "4", 4, "0" },
-    { "keep_apart", '{ { "a", "b" } }', { { "a", "b" } }, "{}" } } do
-    local name, text, value, default = table.unpack(case)
-    it(("plans no change if %s was edited in a released policy's source"):format(name), function()
+describe("a value in the source of a placement policy", function()
+  for _, case in ipairs{ { "site_tag", '"row"', "row" }, { "weight_tag", '"size"', "size" },
+    { "subsite_tags", '"row"', "row" }, { "pool_tag", '"row"', "row" }, { "max_disk", "0.4", 0.4 },
+    { "leader_site", '"r1"', "r1" }, { "max_per_broker", "4", 4 },
+    { "keep_apart", '{ { "a", "b" } }', { { "a", "b" } } } } do
+    local name, text, value = table.unpack(case)
+    it("has the effect of an override: " .. name, function()
       local members = {}
       for i = 1, 7 do
         members[i] = { id = "m" .. i, stats = { bytes = i * 10 * GB, capacity = 100 * GB },
           tags = { rack = "r" .. i % 3, row = "w" .. i // 4, size = tostring(1 + i % 2) } }
       end
-      local c = veena.cluster{ members = members, topics = { { name = "a", partitions = 9, replicas = 3 },
+      local c = veena.cluster{ members = members, topics = { { name = "a", partitions = 9, replicas = 5 },
         { name = "b", partitions = 8, replicas = 2, labels = { row = "w1" } }, { name = "c", partitions = 7 } } }
-      for where, policies in pairs{
-        placement = function(is_old)
-          return { placement = edited("placement", name .. " = " .. text, is_old),
-            rebalance = is_old and released("rebalance") or nil }
-        end,
-        rebalance = function(is_old)
-          return { placement = is_old and released("placement") or nil,
-            rebalance = edited("rebalance", name .. " = " .. text, is_old) }
-        end,
-        ["rebalance, against an override"] = function(is_old)
-          return { placement = (is_old and released or veena.shipped)("placement", { [name] = value }),
-            rebalance = edited("rebalance", name .. " = " .. default, is_old) }
-        end,
-      } do
-        local old = policies(true)
-        local _, report = settle(policies(false), (settle(old, settle(old, c), { wait_s = 3600 })))
-        assert.same({ {}, 0 }, { report.moves, report.leader_changes }, where)
+      local function outcome(placement)
+        local settled = settle({ placement = placement }, c)
+        return { settled:assignments("a"), settled:assignments("b"), settled:assignments("c") }
       end
+      local source = veena.inspect(veena.shipped("placement")).source
+        :gsub("\nreturn engine", ("\nplacement.params.%s = %s%%0"):format(name, text))
+      local edited = outcome(veena.policy{ source = source })
+      assert.same(outcome(veena.shipped("placement", { [name] = value })), edited)
+      assert.not_same(outcome(veena.shipped("placement")), edited)
     end)
   end
 end)

@@ -180,13 +180,6 @@ describe("a mistake in a rule", function()
       assert.matches("(member b1, rule mine)", fault, 1, true)
     end
   end)
-
-  it("names the member and the function of a released policy", function()
-    for _, name in ipairs{ "review", "judge" } do
-      assert.matches(("oops (member b1, function %s)"):format(name),
-        fault_of(policy(("return { %s = function() error('oops') end }"):format(name))), 1, true)
-    end
-  end)
 end)
 
 describe("a dead member", function()
@@ -196,11 +189,10 @@ describe("a dead member", function()
   local removes = with([[{ name = "gone", decide = error,
     decide_dead = function(_, _, evidence) return { remove = true, reason = tostring(evidence.needed) } end }]])
 
-  it("is seen only by the rules for dead members, and by no released policy", function()
+  it("is seen only by the rules for dead members", function()
     local c = veena.cluster{ members = { { id = "b1", kind = "broker", status = "dead" }, "b2" } }
     assert.same({ { member = "b1", remove = true, rule = "gone", reason = "false" } }, try(removes, c).intents)
-    for _, p in ipairs{ with("{ name = 'a', applies = error, decide = error }"), veena.shipped("liveness"),
-      policy("return { review = error }"), policy("return { judge = error }") } do
+    for _, p in ipairs{ with("{ name = 'a', applies = error, decide = error }"), veena.shipped("liveness") } do
       assert.same({}, try(p, c).intents)
     end
   end)
@@ -231,54 +223,11 @@ describe("a dead member", function()
   end)
 end)
 
-describe("a released policy", function()
-  it("can turn off setting aside without declaring the parameter", function()
-    for _, body in ipairs{ "return { judge = function() end }",
-      "return { review = function(...) return shipped.review(...) end }" } do
-      assert.equal(1, #decide(policy(body), { evidence = { slow = SLOW } }))
-      assert.equal(0, #decide(policy(body, { set_aside_slow = false }), { evidence = { slow = SLOW } }))
-    end
-    local v0_4 = veena.policy({ source = "return { judge = function() end }" }, { set_aside_slow = false })
-    assert.equal(0, #decide(v0_4, { evidence = { slow = SLOW } }))
-  end)
-
-  it("keeps a parameter of its own that has a built-in name to itself", function()
-    local own = "params = { dead_after_s = 600, slow_after_s = 600 }"
-    local p = policy(("return { %s, review = function(...) return shipped.review(...) end }"):format(own))
-    assert.same({ 1, 1 }, { #decide(p, silent(40)), #decide(p, { evidence = { slow = SLOW } }) })
-    assert.equal(1, #decide(policy(("return { %s, judge = print }"):format(own)), { evidence = { slow = SLOW } }))
-  end)
-
-  it("has all built-in parameters if it shares their table", function()
-    local p = policy("return { params = shipped.params, review = function(...) return shipped.review(...) end }",
-      { dead_after_s = 600 })
-    assert.same({}, (decide(p, silent(40))))
-  end)
-
-  it("can pass evidence of its own to the built-in review", function()
-    local none = { active = false, count = 0 }
-    local c = cluster_of{}
-    local verdict = veena.shipped("liveness").review(c, c:member("b1"), { silent_s = 0, failures = 0, slow = SLOW,
-      stalled_moves = {}, delay = none, avoid = none, demote = none, set_aside = none })
-    assert.equal(60, verdict.set_aside.for_s)
-  end)
-end)
-
 describe("the built-in rules that a policy drops", function()
   it("follow from its list", function()
     assert.same({}, rules.dropped(with("{ name = 'silence', decide = print }", { set_aside_slow = false })))
     assert.same({ "slow" }, rules.dropped(with("{ name = 'slow' }")))
     assert.same({ "flapping", "slow", "crash_loop", "stalled_move" },
       rules.dropped(policy("return { rules = { require 'rules.silence' } }")))
-    assert.same({}, rules.dropped(policy("return { judge = print }")))
-  end)
-
-  it("are found by trying a policy that has its own review", function()
-    local wrapper = "return { review = function(...) return shipped.review(...) end }"
-    assert.same({}, rules.dropped(policy(wrapper)))
-    assert.same({}, rules.dropped(policy(wrapper, { set_aside_slow = false })))
-    assert.same(BUILT_IN, rules.dropped(policy("return { review = function() end }")))
-    assert.same({ "flapping", "slow", "crash_loop", "stalled_move" }, rules.dropped(policy(
-      "return { review = function(_, _, evidence) return { dead = evidence.silent_s > 900 } end }")))
   end)
 end)

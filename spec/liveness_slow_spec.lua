@@ -114,9 +114,8 @@ describe("a broker that has left a partition with one in-sync replica", function
   it("keeps the floor of a measure that is not the rule's", function()
     local by_rule = measure{ floor = 1, rule = "mine" }
     assert.same({}, decide(cluster_with({ b2 = { set_aside = by_rule } }, { false })))
-    local by_review = measure{ floor = 1, rule = "", reason = "mine" }
-    local wrapper = policy("return { review = function(c, m, e) return shipped.review(c, m, e) end }")
-    assert.same({}, decide(cluster_with({ b2 = { set_aside = by_review } }, { false }), wrapper))
+    local without_rule = measure{ floor = 1, rule = "", reason = "mine", for_s = 5 }
+    assert.same({}, decide(cluster_with({ b2 = { set_aside = without_rule } }, { false })))
   end)
 end)
 
@@ -178,13 +177,11 @@ describe("a link that is slow both ways", function()
     assert.same({ "b2 1" }, decide(cluster_with({ b2 = evidence }, { true })))
   end)
 
-  it("is unknown to a released rule or review", function()
+  it("is unknown to a rule that reads only `slow`", function()
     local rule = policy([[return shipped.with{ name = "slow", decide = function(_, _, evidence)
       return evidence.slow and { set_aside = { for_s = 60, floor = 1 } }
     end }]])
     assert.same({}, decide(slow_link(), rule))
-    local review = policy("return { review = function() return { set_aside = { for_s = 60 } } end }")
-    assert.same({}, veena.timeline({ liveness = review }, slow_link()):advance(2).report.verdicts)
   end)
 
   it("is part of a cluster's description", function()

@@ -1,4 +1,4 @@
--- The liveness policy through time: the built-in decisions, older policies, and the core's guarantees.
+-- The liveness policy through time: the built-in decisions, and the core's guarantees.
 
 local veena = require "veena.spec"
 
@@ -11,7 +11,7 @@ local function policy(body)
 end
 
 local function always(verdict)
-  return policy(("return { review = function() return %s end }"):format(verdict))
+  return policy(("return { rules = { { name = 'always', decide = function() return %s end } } }"):format(verdict))
 end
 
 local function fleet(count, topic, features)
@@ -59,30 +59,12 @@ describe("a silent member", function()
     end
   end)
 
-  for name, form in pairs{
-    ["alone"] = "return { judge = judge }",
-    ["beside a helper named review"] = "return { judge = judge, review = function() error('called') end }",
-    ["in the built-in table"] = "shipped.judge = judge return shipped",
-    ["over the built-in table"] = "return setmetatable({ judge = judge }, { __index = shipped })",
-  } do
-    it("is left to a policy's own judge, " .. name .. (name == "alone" and "" or " #extended"), function()
-      local function with_limit(limit)
-        return policy(("local function judge(_, m) return m.silent_s > %s and 'dead' end "):format(limit) .. form)
-      end
-      assert.equal(30, (dead_at(with_limit(12))))
-      assert.equal(61, (dead_at(with_limit(60))))
-      assert.is_nil((dead_at(with_limit("math.huge"))))
-      assert.matches("dead_after_s", advice.held_verdicts(fleet(3), with_limit(12)))
-      local t = veena.timeline({ liveness = with_limit(60) }, fleet(3)):slow("b2"):advance(11)
-      assert.same({ "10 b2 set_aside 60" }, verdicts(t.report))
-    end)
-  end
-
   it("is not dead before the floor, or under its lease", function()
     local eager = always("{ dead = true }")
     local refusal = veena.try(eager, fleet(3):after{ seconds = 9.5, silent = { "b2" } }, { member = "b2" }).refused[1]
     assert.equal("not_watched", refusal.code)
     assert.matches("failover_after_s", refusal.rule)
+    assert.matches("no member is marked dead before 10 s", advice.held_verdicts(fleet(3), eager))
     assert.equal(10, (dead_at(eager)))
     local at_s, report = dead_at(eager, fleet(3, nil, {})) -- Such a broker assumes a lease of 25 s.
     assert.equal(26, at_s)
@@ -134,7 +116,7 @@ describe("a slow broker", function()
     assert.matches("too few other replicas are faster", t.report.reasons.b1)
     local off = { liveness = veena.shipped("liveness", { set_aside_slow = false }) }
     assert.same({}, veena.timeline(off, fleet(3)):slow("b2"):advance(30).report.verdicts)
-    off.liveness = policy("return { params = { set_aside_slow = false }, judge = shipped.judge }")
+    off.liveness = policy("return { params = { set_aside_slow = false }, rules = shipped.rules }")
     assert.same({}, veena.timeline(off, fleet(3)):slow("b2"):advance(30).report.verdicts)
   end)
 
@@ -251,9 +233,9 @@ describe("a slow broker", function()
   end)
 
   it("is not excused by a broker that was set aside and has returned", function()
-    local brief = policy([[return { review = function(...)
-      local verdict = shipped.review(...)
-      if verdict.set_aside then verdict.set_aside.for_s = 9 end
+    local brief = policy([[return shipped.with{ name = "slow", decide = function(...)
+      local verdict = require("rules.slow").decide(...)
+      if verdict and verdict.set_aside then verdict.set_aside.for_s = 9 end
       return verdict
     end }]])
     local t = veena.timeline({ liveness = brief }, fleet(3)):slow("b2"):advance(11):recover("b2"):advance(12)
@@ -333,17 +315,13 @@ describe("the floor of a slow broker", function()
     end
   end)
 
-  it("stays two for a released policy's own measure, but not for the built-in one that it passes on", function()
-    local own = policy([[return { review = function(cluster, member, evidence)
-      local verdict = shipped.review(cluster, member, evidence)
+  it("stays two for the measure of another rule", function()
+    local own = policy([[return shipped.with{ name = "mine", decide = function(_, _, evidence)
       if evidence.slow and not evidence.set_aside.active then
-        verdict.set_aside = { for_s = 600, reason = "mine" }
+        return { set_aside = { for_s = 600, reason = "mine" } }
       end
-      return verdict
     end }]])
     assert.equal(2, count_in_sync(slow_b2({ replicas = 2 }, NEW, 3.5, own):advance(30).cluster, "b2"))
-    local wrapper = policy("return { review = function(c, m, e) return shipped.review(c, m, e) end }")
-    assert.equal(0, count_in_sync(slow_b2({ replicas = 2 }, NEW, 3.5, wrapper).cluster, "b2"))
   end)
 
   it("does not fall if the other replica is slow too", function()
@@ -438,9 +416,6 @@ describe("a broker in a crash loop", function()
   it("keeps its place if a slow broker would", function()
     local off = { liveness = veena.shipped("liveness", { set_aside_slow = false }) }
     assert.is_false(is_set_aside(crash(veena.timeline(off, fleet(3)), 8, "b2")))
-    off.liveness = policy([[
-      return { review = function(c, m, e) return shipped.review(c, m, e, { slow_after_s = math.huge }) end }]])
-    assert.is_false(is_set_aside(crash(veena.timeline(off, fleet(3)), 8, "b2")))
   end)
 
   it("keeps the longer measure that it got for being slow", function()
@@ -492,24 +467,7 @@ describe("an ordinary mistake", function()
     assert.matches("b1 would not be dead", advice.missing_verdicts(c, always("nil")))
     assert.is_nil(advice.missing_verdicts(c, always("{ reason = 'an operator decides' }")))
     assert.is_nil(advice.missing_verdicts(c, SHIPPED))
-    assert.is_nil(advice.missing_verdicts(c, policy("return { review = shipped.review }")))
-  end)
-
-  it("gets a warning if judge hides review", function()
-    local both = "return { judge = shipped.judge, review = shipped.review, use_review = %s }"
-    assert.matches("add `use_review = true`", advice.held_verdicts(fleet(3), policy(both:format("nil"))))
-    assert.is_nil(advice.held_verdicts(fleet(3), policy(both:format("true"))))
-  end)
-
-  it("in a policy is explained", function()
-    for body, message in pairs{
-      ["review = function(c, m) return shipped.review(c, m) end"] = "needs the cluster, the member and the evidence",
-      ["review = function(c, m, e) return shipped.review(c, m, e, { slow_after_s = '3' }) end"] = "is a string",
-    } do
-      local _, fault = pcall(veena.try, policy("return {" .. body .. "}"), fleet(3),
-        { kind = "liveness", member = "b1" })
-      assert.matches(message, fault.message, 1, true)
-    end
+    assert.is_nil(advice.missing_verdicts(c, policy("return { rules = shipped.rules }")))
   end)
 
   it("in a timeline is an error", function()

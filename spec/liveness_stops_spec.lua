@@ -58,11 +58,8 @@ describe("a broker that has stopped cleanly", function()
     ["the built-in limit"] = { 31, veena.shipped("liveness") },
     ["a parameter"] = { 91, veena.shipped("liveness", { dead_after_s = 90 }) },
     ["an override"] = { 91, with("name = 'patient', overrides = { dead_after_s = 90 }") },
-    ["a released review"] = { 91, policy([[
-      local shipped = require "shipped.liveness"
-      return { review = function(c, m, e) return shipped.review(c, m, e, { dead_after_s = 90 }) end }]]) },
-    ["a released judge"] = { 91, policy([[
-      return { judge = function(_, m) return m.status == "alive" and m.silent_s > 90 and "dead" end }]]) },
+    ["a rule of its own"] = { 91, with([[name = "silence",
+      decide = function(_, m) return { dead = m.status == "alive" and m.silent_s > 90 } end]]) },
   }
   for name, limit in pairs(LIMITS) do
     local tag = name == "the built-in limit" and "" or " #extended"
@@ -105,22 +102,6 @@ describe("a broker that has stopped cleanly", function()
       return evidence.stopped and evidence.silent_s < 120 and { dead = false } end]]) }
     assert.near(120.5, rebuilt_after_s(policies, "stop"), 0.5)
     assert.near(31.5, rebuilt_after_s(policies, "silence"), 0.5)
-  end)
-
-  it("keeps its site's grace under a released policy, while the others return", function()
-    local released = policy([[
-      local shipped = require "shipped.liveness"
-      return { review = function(cluster, member, evidence)
-        local is_site_down = true
-        for _, m in ipairs(cluster:members{ status = "alive" }) do
-          local returned_s = (cluster:evidence()[m.id] or {}).failure_age_s or math.huge
-          is_site_down = is_site_down and (m.site ~= member.site or m.silent_s > 5 or returned_s < 30)
-        end
-        return shipped.review(cluster, member, evidence, { dead_after_s = is_site_down and 900 or nil })
-      end }]])
-    local t = veena.timeline({ liveness = released, rebalance = REBUILDS }, fleet())
-    t:stop("b1"):stop("b2"):advance(120):recover("b1"):advance(20):recover("b2"):advance(60)
-    assert.same({}, t.report.moves)
   end)
 
   it("can be described, before and after its verdict", function()

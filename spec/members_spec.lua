@@ -21,24 +21,26 @@ local function cluster(more)
 end
 
 describe("liveness", function()
+  local function verdict_on(c, id)
+    return veena.try(liveness, c, { member = id }).intents[1]
+  end
+
   it("calls dead who was silent for longer than dead_after_s, and says why", function()
     local c = cluster()
-    local verdict, reason = liveness.judge(c, c:member("n2"))
-    assert.equal("dead", verdict)
-    assert.equal("no heartbeat for 31 s; the limit is 30", reason)
-    assert.is_nil(liveness.judge(c, c:member("n3")))
-    assert.is_nil(liveness.judge(c, c:member("n1")))
-    assert.is_nil(liveness.judge(cluster{ settings = { dead_after_s = 60 } }, c:member("n2")))
+    assert.is_true(verdict_on(c, "n2").dead)
+    assert.equal("no heartbeat for 31 s; the limit is 30", verdict_on(c, "n2").reason)
+    assert.is_nil(verdict_on(c, "n3"))
+    assert.is_nil(verdict_on(c, "n1"))
+    assert.is_nil(verdict_on(cluster{ settings = { dead_after_s = 60 } }, "n2"))
   end)
 
   -- F34: a leader that has not watched for long, and a clock that jumps.
   it("kills nobody for what this leader has not watched (F34)", function()
-    local young = cluster{ leader_for_s = 20 }
-    assert.is_nil(liveness.judge(young, young:member("b1")))
-    local back = cluster{ now = NOW - 3600 }
-    assert.is_nil(liveness.judge(back, back:member("n2")))
-    local rude = veena.policy{ source = "return { judge = function() return 'dead' end }" }
-    local r = veena.try(rude, young, { member = "b1" })
+    assert.is_nil(verdict_on(cluster{ leader_for_s = 20 }, "b1"))
+    assert.is_nil(verdict_on(cluster{ now = NOW - 3600 }, "n2"))
+    local rude = veena.policy{
+      source = "return { rules = { { name = 'a', decide = function() return { dead = true } end } } }" }
+    local r = veena.try(rude, cluster{ leader_for_s = 5 }, { member = "b1" })
     assert.same({}, r.intents)
     assert.equal("not_watched", r.refused[1].code)
   end)

@@ -77,16 +77,12 @@ describe("the cause of a move", function()
     end, "unknown `cause` 'whim'")
   end)
 
-  it("is recorded by a simulation from format 7 on", function()
-    local function find_cause(format)
-      local brokers = veena.brokers(cluster{ format = format }, { copy_rate = 1 })
-      brokers:run({ rebalance = planning(REPAIR) }, 30)
-      local replica = new_replica(brokers.cluster)
-      assert.is_true(replica.coming)
-      return replica.cause
-    end
-    assert.equal("repair", find_cause(7))
-    assert.is_nil(find_cause(6))
+  it("is recorded by a simulation", function()
+    local brokers = veena.brokers(cluster(), { copy_rate = 1 })
+    brokers:run({ rebalance = planning(REPAIR) }, 30)
+    local replica = new_replica(brokers.cluster)
+    assert.is_true(replica.coming)
+    assert.equal("repair", replica.cause)
   end)
 
   it("must be a word that a policy may give", function()

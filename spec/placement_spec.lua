@@ -38,16 +38,6 @@ describe("placement", function()
     assert.matches("no member", reason)
   end)
 
-  it("names the filter and the members that it excludes", function()
-    local c = veena.cluster{ members = { "a", "b", "c", "d", { id = "e", status = "dead" } }, topics = { "orders" } }
-    local filtered = veena.policy{ source = [[--!veena 2
-      return { place = function(cluster, topic, partitions)
-        return require("lib.spread").place(cluster, topic, partitions, { fits = function() return false end })
-      end }]] }
-    assert.same({ {}, "the filter `fits` excludes every available member: a, b, c and 1 more" },
-      { filtered.place(c, "orders", { 0 }) })
-  end)
-
   it("spreads 108 partitions within one over any number of members", function()
     for n = 1, 12 do
       local members = {}

@@ -155,8 +155,9 @@ describe("a rule of the rebalance", function()
     end
     local function plan(is_stopping)
       return veena.try(policies.rebalance, veena.cluster{ members = { worker("w1", is_stopping), worker("w2") },
-        topics = { { name = "jobs", partitions = 1, stateless = true } },
-        assignments = { { topic = "jobs", partition = 0, owner_id = "w1" } } })
+        topics = { { name = "jobs", partitions = 2, stateless = true } },
+        assignments = { { topic = "jobs", partition = 0, owner_id = "w1" },
+          { topic = "jobs", partition = 1, owner_id = "w2" } } })
     end
     assert.same({ "w2", "" }, { copies(plan(true), "to"), copies(plan(nil), "to") })
   end)

@@ -111,7 +111,7 @@ describe("the Redis driver's files", function()
   end)
 
   it("reads users, with several passwords and without rules that would undo the restrictions", function()
-    local users = config.parse_users("f", '\239\187\191app old\r\n\r\napp "new one" ~app:* +@read\r\n')
+    local users = config.parse_users("f", 'app old\r\n\r\napp "new one" ~app:* +@read\r\n')
     assert.same({ app = { passwords = { "old", "new one" }, rules = { "~app:*", "+@read" }, place = "f:1",
       conflict = "f:3" } }, users)
     assert.same({ passwords = { "a", "b" }, rules = { "+get" }, place = "f:1" },

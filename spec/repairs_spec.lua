@@ -29,6 +29,7 @@ local function with_dead_b1(change)
   return cluster(function(description)
     description.members[1].stats = nil
     description.members[1].status = "dead"
+    description.members[1].silent_s = 60 -- It is too early for replace_dead_after_s.
     if change then
       change(description)
     end

@@ -145,6 +145,21 @@ describe("veena.replay", function()
     assert.equal(GB, outcome.bytes)
   end)
 
+  it("counts the outage of each topic from its creation to its deletion", function()
+    local function create(at_s, name)
+      return { at_s = at_s, event = "put_topic", topic = name,
+        record = { name = name, id = ("%016x"):format(at_s), partitions = 4, replicas = 1 } }
+    end
+    local function delete(at_s, name) return { at_s = at_s, event = "delete_topic", topic = name } end
+    local outcome = veena.replay({}, incident({ create(1, "u"), create(2, "a"), create(3, "m"), delete(4, "t"),
+      delete(5, "m"), create(6, "m"), { at_s = 10, event = "silence", member = "b1" }, delete(110, "a"),
+      delete(210, "u") }, 410))
+    assert.same({}, outcome.skipped)
+    assert.equal(3, outcome.most_down)
+    assert.equal(1, outcome.down_at_end)
+    assert.equal(100 + 200 + 400, outcome.down_s)
+  end)
+
   it("lists an event that is impossible in the replay, and rejects an unknown one", function()
     local outcome = veena.replay({}, incident({ { at_s = 1, event = "remove", member = "b1" },
       { at_s = 2, event = "stop", member = "b9" } }, 10))
@@ -164,6 +179,29 @@ describe("veena.replay", function()
     assert.equal("w1", outcome.dead_marks[1].member)
     assert.equal(4 + 4, outcome.shard_moves)
     assert.equal(0, outcome.copies)
+  end)
+
+  it("forgets a worker that has ended, unless a later event names it", function()
+    local events = { { at_s = 1, event = "silence", member = "w2", group = 1 } }
+    for i = 3, 12 do
+      table.insert(events, { at_s = 40 * i, event = "join", member = "w" .. i, kind = "worker", group = 1 })
+      table.insert(events, { at_s = 40 * i + 5, event = i == 5 and "silence" or "leave", member = "w" .. i, group = 1 })
+    end
+    table.insert(events, { at_s = 550, event = "recover", member = "w2", group = 1 })
+    local with_workers = incident(events, 600)
+    with_workers.worker_groups = { { cluster = { topics = { { name = "jobs", partitions = 4 } },
+      members = { { id = "w1", kind = "worker" }, { id = "w2", kind = "worker" } } } } }
+    local timeline = spy.on(veena, "timeline")
+    finally(function() timeline:revert() end)
+    local outcome = veena.replay({}, with_workers)
+    local ids = {}
+    for i, member in ipairs(timeline.returnvals[2].refs[1].cluster:members()) do
+      ids[i] = member.id
+    end
+    assert.same({ "w1", "w2" }, ids)
+    assert.same({}, outcome.skipped)
+    assert.same({ "w2", "w5" }, { outcome.dead_marks[1].member, outcome.dead_marks[2].member })
+    assert.equal(2, #outcome.dead_marks)
   end)
 end)
 

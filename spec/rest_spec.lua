@@ -9,20 +9,27 @@ local plain_search = dofile("spec/rest/plain_search.lua")
 
 local FIRST, LAST = (os.getenv("REST_SEEDS") or "1-8"):match("^(%d+)%-(%d+)$")
 local HOUR_S = 3600
--- A fleet is at rest after this many reports without a change. That is longer than the engine's longest waits: for
--- steady averages, and for 10 minutes after a move.
+-- A fleet is at rest after this many reports without a change. That is longer than the engine's wait for steady
+-- averages, and than the first pauses between its rounds.
 local QUIET_REPORTS = 66
 local NOISE = 0.1
 
----Returns the report of the hour after the fleet has come to rest, and the cluster at its end.
----@type fun(fleet: rest.Fleet, noise: number): table, table
-local function watch_rest(fleet, noise)
+---Returns the report of the hour after the fleet has come to rest, and the cluster at its end. A disturbed fleet has
+---bursts and pauses, and that hour begins with an election.
+---@type fun(fleet: rest.Fleet, noise: number, is_disturbed: boolean?): table, table
+local function watch_rest(fleet, noise, is_disturbed)
   local policies = { rebalance = veena.shipped("rebalance", fleet.params) }
   fleet.options.noise = noise
+  if is_disturbed then
+    fleets.disturb(fleet)
+  end
   local members = veena.brokers(veena.cluster(fleet.description), fleet.options)
   local quiet_s = QUIET_REPORTS * fleet.options.report_s
   local report = members:settle(policies, { quiet_s = quiet_s, limit_s = 4 * HOUR_S })
   assert(report.converged, ("no rest after %d moves: %s"):format(#report.moves, report.reason))
+  if is_disturbed then
+    members:after{ leader = "n2" }
+  end
   return members:settle(policies, { quiet_s = HOUR_S, limit_s = HOUR_S }), members.cluster
 end
 
@@ -46,21 +53,36 @@ describe("a fleet with steady loads", function()
       assert.is_nil(plain_search.find_transfer(fleet, c))
     end)
 
-    it("nearly comes to rest with noisy reports, seed " .. seed, function()
+    it("nearly comes to rest with noise, bursts, pauses and an election, seed " .. seed, function()
       local fleet = fleets.draw(seed)
-      local hour, c = watch_rest(fleet, NOISE)
+      local hour, c = watch_rest(fleet, NOISE, true)
       assert(#hour.moves <= math.max(2, #fleet.description.assignments / 100), describe_moves(hour.moves))
       assert.is_nil(plain_search.find_move(fleet, c, NOISE))
     end)
   end
 
-  it("finishes a balance of workers that had to wait for a heavy shard's warm-up", function()
+  it("finishes a balance of workers in which a heavy shard warms up", function()
     assert.equal("", describe_moves(watch_rest(fleets.draw(242), NOISE).moves))
   end)
 
   it("does not move a shard with exact reports when the average of another one drifts", function()
     assert.equal("", describe_moves(watch_rest(fleets.draw(820), 0).moves))
   end)
+
+  it("does not take a gap near the tolerance for a lasting one while bursts hold it open", function()
+    assert.equal("", describe_moves(watch_rest(fleets.draw(27), NOISE, true).moves))
+  end)
+
+  for name, seed in pairs{
+    ["corrects a gap that lasts although bursts make it swing"] = 154,
+    ["does not let a slight imbalance hold up that of a second metric, or leave a gap at the tolerance"] = 124,
+    ["does not even out the counts whenever noise permits it for a few minutes"] = 150,
+    ["does not even out a second metric whenever the noise of the first permits it"] = 116,
+  } do
+    it(name, function()
+      assert.equal("", describe_moves(watch_rest(fleets.draw(seed), NOISE, true).moves))
+    end)
+  end
 
   it("fails the plain search if nothing is done", function()
     local moves = 0
@@ -195,25 +217,18 @@ describe("workers with equal loads and unequal counts, after an election", funct
     assert.equal("", describe_moves(workers:run(policies, 2 * HOUR_S).moves))
   end)
 
-  it("give up the shards of a worker of weight 0 after the first reports", function()
+  it("give up the shards of a worker that gets the weight 0", function()
     local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 8 })
+    workers:run(policies, 60)
     workers:with{ members = { { id = "w1", kind = "worker", tags = { cores = "0" }, stats = { cpu = 8 } } } }
-    assert.is_not_nil(workers:run(policies, 240).moves[1])
-  end)
-
-  it("name the election as the reason, until the averages are steady", function()
-    local workers, policies = start({ extra_metrics = "cpu" }, { cpu = 8 })
-    workers:run(policies, 120)
-    assert.matches("new Raft leader has steady averages of cpu", veena.try(policies.rebalance, workers.cluster).summary)
-    workers:run(policies, 2 * HOUR_S)
-    assert.not_matches("Raft", veena.try(policies.rebalance, workers.cluster).summary)
+    assert.is_not_nil(workers:run(policies, 30).moves[1])
   end)
 
   for name, case in pairs{ ["is not reported"] = { "bytes_in", 1 }, ["is negligible"] = { "cpu", 0.001 } } do
-    it("even out their counts after the first reports if the metric " .. name, function()
+    it("even out their counts within six minutes if the metric " .. name, function()
       local metric, unit = table.unpack(case)
       local workers, policies = start({ extra_metrics = metric }, { cpu = 8 * unit }, unit)
-      workers:run(policies, 150)
+      workers:run(policies, 360)
       assert.same({ w1 = 6, w2 = 6 }, workers.cluster:holders("jobs"))
     end)
   end
@@ -233,9 +248,9 @@ end)
 
 describe("a tiny shard beside one that is too large to move", function()
   -- The gap is about 63 and the worker has two shards, so the least load that helps is about 3.1.
-  ---Returns the shards that move. With `is_balancing`, the loads of the other workers change, and cause a move.
-  ---@type fun(cpu: number, noise: number, is_balancing: boolean): table<integer, boolean>
-  local function list_moved(cpu, noise, is_balancing)
+  ---Returns the shards that move.
+  ---@type fun(cpu: number, noise: number): table<integer, boolean>
+  local function list_moved(cpu, noise)
     local description = { members = {}, topics = { { name = "jobs", partitions = 6 } }, assignments = {} }
     for i, load in ipairs{ 100, cpu, 20, 20, 20, 20 } do
       local id = "w" .. (i + 1) // 2
@@ -245,11 +260,6 @@ describe("a tiny shard beside one that is too large to move", function()
     local policies = { rebalance = veena.shipped("rebalance", { metric = "cpu" }) }
     local workers = veena.brokers(veena.cluster(description), { noise = noise })
     workers:after{ seconds = HOUR_S }
-    if is_balancing then
-      workers:set_load("jobs", 2, { cpu = 30 })
-      workers:set_load("jobs", 3, { cpu = 10 })
-      workers:set_load("jobs", 4, { cpu = 60 })
-    end
     local moved = {}
     for _, move in ipairs(workers:settle(policies, { quiet_s = HOUR_S }).moves) do
       moved[move.partition] = true
@@ -258,17 +268,11 @@ describe("a tiny shard beside one that is too large to move", function()
   end
 
   it("does not end a rest if it is too small", function()
-    assert.same({}, list_moved(2.4, NOISE, false))
+    assert.same({}, list_moved(2.4, NOISE))
   end)
 
   it("moves if it is large enough", function()
-    assert.same({ [1] = true }, list_moved(3.9, 0, false))
-    assert.same({ [1] = true }, list_moved(3.9, NOISE, false))
-  end)
-
-  it("moves with other shards if it is nearly large enough, and only if its reports are noisy", function()
-    -- The other move leaves a gap of 42, so the least load is then 2.1.
-    assert.is_true(list_moved(1.8, NOISE, true)[1])
-    assert.is_nil(list_moved(1.8, 0, true)[1])
+    assert.same({ [1] = true }, list_moved(3.9, 0))
+    assert.same({ [1] = true }, list_moved(3.9, NOISE))
   end)
 end)

@@ -40,16 +40,51 @@ describe("a worker that has come back", function()
     assert.equal("a a c b b c", settle(workers("a b c", "a a a>c b b b>c")))
   end)
 
-  it("exchanges the shards that it was given meanwhile, also in a circle", function()
-    assert.equal("b a", settle(workers("a b", "a>b b>a")))
-    assert.equal("b c a", settle(workers("a b c", "a>b b>c c>a")))
-    assert.equal("b a a b", settle(workers("a b", "a>b a b b>b")))
+  it("gets no shard whose return evens out nothing", function()
+    assert.equal("a", settle(workers("a b", "a>b")))
+    assert.equal("a a b", settle(workers("a b", "a a>b b")))
+    assert.equal("a b", settle(workers("a b", "a>b b>a")))
+  end)
+
+  it("gets a shard that evens out only the load", function()
+    local description = { members = { { id = "a", kind = "worker" }, { id = "b", kind = "worker" } },
+      topics = { { name = "jobs", partitions = 3, stateless = true } }, assignments = {
+        { topic = "jobs", partition = 0, owner_id = "a", stats = { cpu = 2 } },
+        { topic = "jobs", partition = 1, owner_id = "a", stats = { cpu = 2 }, former_owner_id = "b" },
+        { topic = "jobs", partition = 2, owner_id = "b", stats = { cpu = 0.1 } } } }
+    local intents = veena.try(veena.shipped("rebalance", { metric = "cpu" }), veena.cluster(description)).intents
+    assert.same({ 1, "b has come back, and had this shard before" }, { intents[1].partition, intents[1].reason })
   end)
 
   it("gets no more than its share", function()
     local owners = settle(workers("a b c", "a>c a>c a>c b>c b b"))
     assert.same({ 2, 2, 2 }, { count(owners, "a"), count(owners, "b"), count(owners, "c") })
     assert.not_matches("c", owners:sub(-3))
+  end)
+
+  it("gets none while it is the fullest worker, until the shards that are leaving it have left", function()
+    local function count_moves_to_a(cluster)
+      local moves = 0
+      for _, intent in ipairs(veena.try(veena.shipped("rebalance"), cluster).intents) do
+        if intent.to == "a" then
+          moves = moves + 1
+        end
+      end
+      return moves
+    end
+    local leaving = { { topic = "jobs", partition = 0, to = "c" }, { topic = "jobs", partition = 1, to = "c" } }
+    local others = "b>a " .. ("b "):rep(15) .. ("c d "):rep(4)
+    assert.equal(0, count_moves_to_a(workers("a b c d", ("a "):rep(16) .. others):apply(leaving)))
+    assert.equal(1, count_moves_to_a(workers("a b c d", ("a "):rep(15) .. others):apply(leaving)))
+    assert.equal(0, count_moves_to_a(workers("a b c d", "a>c a>c " .. ("a "):rep(14) .. others)))
+  end)
+
+  it("gets shards meanwhile if it is below the share that its weight gives it", function()
+    local cluster = workers("a b c", ("a "):rep(24) .. ("b "):rep(17) .. ("c "):rep(7))
+      :with{ settings = { weight_tag = "size" }, members = { { id = "a", kind = "worker", tags = { size = "4" } },
+        { id = "b", kind = "worker", tags = { size = "1" } }, { id = "c", kind = "worker", tags = { size = "1" } } } }
+      :apply{ { topic = "jobs", partition = 0, to = "c" } }
+    assert.equal("a", veena.try(veena.shipped("rebalance"), cluster).intents[1].to)
   end)
 
   it("keeps its own shards when the balance takes some from it", function()
@@ -71,7 +106,7 @@ describe("a worker that has come back", function()
   it("does not get its shards under the reference's example", function()
     local file <close> = assert(io.open("docs/reference/workers.md"))
     local layout = "--!veena 2\n" .. file:read("a"):match("## Shards that return.-```lua\n(.-)```")
-    assert.equal("a b", settle(workers("a b", "a>b b>a", { ["return"] = "no" }), layout))
-    assert.equal("b a", settle(workers("a b", "a>b b>a"), layout))
+    assert.not_equal("a b a b", settle(workers("a b", "a a>b a a>b", { ["return"] = "no" }), layout))
+    assert.equal("a b a b", settle(workers("a b", "a a>b a a>b"), layout))
   end)
 end)

@@ -24,6 +24,12 @@ local function accepts(policy, change)
 end
 
 describe("schema widening", function()
+  it("is named when a change to a union is refused without it", function()
+    local old = veena.json(union("oneOf", A, B))
+    assert.matches("parameter widening", select(2, strict.compatible(old, veena.json(union("oneOf", A, B, C)))))
+    assert.not_matches("widening", select(2, widening.compatible(old, veena.json(union("oneOf", A, C)))))
+  end)
+
   it("accepts safe changes, and only when enabled", function()
     for name, change in pairs{
       nullable = { INT, union("anyOf", INT, NULL) },

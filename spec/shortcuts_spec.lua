@@ -27,7 +27,9 @@ local SUBTLE = {
   'math.random(4) == 1', 'os.time() % 20 < 10', 'select(2, pcall(function() return p.partition == 1 end)) == true',
   'rawget(p, "partition") == 1', 'next(p) ~= "labels" and count_keys(p) > 4', 'print(m.id)', 'm.no_such_field',
   'm.id == "b2" and m.tags.missing.field', 'm.id == "b3" and 1', 'm.replicas >= 4', 'm.singles == 1',
-  'from and from.replicas % 2 == 0',
+  'from and from.replicas % 2 == 0', 'plan:count(m, p.topic) > (m.site == "r1" and 0 or 1)', 'plan:count(m, "t1") > 1',
+  'from and plan:count(from, p.topic) == 1', 'p.members[1] and plan:count(p.members[1], p.topic) > 1',
+  'p.stats.bytes == 1e9', 'p.leader and p.leader.site == "r1"',
 }
 
 -- Each of these changes or captures what a condition reads. It runs in `prepare`, in `applies` or in another hook.
@@ -154,8 +156,8 @@ end
 
 -- Logs the members that the shortcuts call closed, and fails if the hook itself permits any move to one of them.
 local CHECK_CLOSED = [[--!veena 2
-local model = require "engine.model"
-local shortcuts = require "engine.shortcuts"
+local model = require "engine.read.model"
+local shortcuts = require "engine.search.shortcuts"
 return { plan = function(cluster)
   local plan = require("engine.planner").begin(cluster)
   local goal
@@ -249,6 +251,29 @@ describe("a brief audit", function()
     return found, lines
   end
 
+  local function holds(cluster, name, id)
+    local topic, number = name:match("(.*)/(.*)")
+    local a = cluster:assignment(topic, tonumber(number))
+    for _, replica in ipairs(a.replicas or { { id = a.target_id or a.owner_id } }) do
+      if replica.id == id then
+        return true
+      end
+    end
+    return false
+  end
+
+  -- Only a full audit asks about members that could take a replica, and lists a partition if a hook fails for one.
+  local function assert_as_full(policies, cluster, found, context)
+    local expected, lines = list_violations(policies, cluster, false)
+    for name, rule, id in lines:gmatch("\n([^\t]*)\t([^\t]*)\t%S+ failed for %S+ on (%w+):") do
+      if not holds(cluster, name, id) and not found[rule][name] then
+        expected[rule][name] = nil
+        expected[rule].count = expected[rule].count - 1
+      end
+    end
+    assert.same(expected, found, context)
+  end
+
   it("lists the same partitions as a full one, but does not ask which replica is forbidden", function()
     local cluster = veena.cluster(draw_cluster(dice.new(1)))
     local cost = 'function goal.cost(_, _, m) return m.id == "b4" and 1 or 0 end'
@@ -260,10 +285,48 @@ describe("a brief audit", function()
           local policies = { rebalance = rebalance(few_replicas), layout = layout }
           local found, lines = list_violations(policies, cluster, true)
           assert.truthy(found.mine, condition)
-          assert.same(list_violations(policies, cluster, false), found, condition)
+          assert_as_full(policies, cluster, found, condition)
           assert.is_nil(lines:find("is forbidden"), condition)
         end
       end
+    end
+  end)
+
+  it("lists the same partitions under each condition, and in ranges if no answer needs another topic", function()
+    local description = draw_cluster(dice.new(1))
+    for _, a in ipairs(description.assignments) do -- The review of a move in flight makes real calls.
+      a.target_id = nil
+      if a.replicas then
+        a.replicas[3] = nil
+      end
+    end
+    local cluster = veena.cluster(description)
+    local ranges = {}
+    for i, topic in ipairs(description.topics) do
+      ranges[i] = ("%s 0 %d"):format(topic.name, topic.partitions)
+    end
+    local costs = "goal.problem = 'is costly' function goal.%s(plan, p, m, from) return (%s) and 1 or 0 end"
+    local is_within = {}
+    for _, condition in ipairs(table.move(PLAIN, 1, #PLAIN, #SUBTLE + 1, table.move(SUBTLE, 1, #SUBTLE, 1, {}))) do
+      -- A full audit asks again about each finding, so a hook that changes its mind would differ anyway.
+      if not (condition:find("count_call") or condition:find("remember") or condition:find("random")) then
+        for _, source in ipairs{ format_layout(condition), format_layout("false", { costs:format("cost", condition) }),
+          format_layout("false", { costs:format("leader_cost", condition) }) } do
+          local policies = { layout = veena.policy{ source = source, tolerates_errors = true } }
+          assert_as_full(policies, cluster, list_violations(policies, cluster, true), source)
+          local _, lines, _, is_within_topics = veena.audit(policies, cluster, true, true)
+          is_within[condition] = is_within_topics
+          if is_within_topics then
+            local _, ranged_lines = veena.audit(policies, cluster, true, true, table.concat(ranges, "\n"))
+            assert.equal(lines:gsub("\n[^\t]*\tsites\t[^\n]*", ""), ranged_lines, source)
+          end
+        end
+      end
+    end
+    for condition, expected in pairs{ ['m.id == "b1"'] = true, ['plan:count(m, p.topic) > 1'] = true,
+      ['p.bytes > 2e9'] = true, ['plan:count(m, "t1") > 1'] = false, ['m.replicas >= 4'] = false,
+      ['m.weight > 1'] = false } do
+      assert.equal(expected, is_within[condition], condition)
     end
   end)
 end)

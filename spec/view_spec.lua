@@ -240,9 +240,10 @@ end)
 
 describe("try", function()
   it("says what it is to be told", function()
-    for call, name in pairs{ place = "topic", judge = "member", finished = "member", elect = "assignment",
+    for call, name in pairs{ place = "topic", rules = "member", finished = "member", elect = "assignment",
       compatible = "new", admit = "request" } do
-      local p = veena.policy{ source = ("return { %s = function(_, x) return x.id end }"):format(call) }
+      local value = call == "rules" and "{}" or "function(_, x) return x.id end"
+      local p = veena.policy{ source = ("return { %s = %s }"):format(call, value) }
       local ok, e = pcall(veena.try, p, cluster)
       assert(not ok and tostring(e):find(("`%s` is missing"):format(name), 1, true), tostring(e))
     end

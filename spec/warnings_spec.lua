@@ -2,6 +2,7 @@
 
 local veena = require "veena.spec" -- It provides the modules below it.
 local advice = require "veena.spec.advice"
+local messages = dofile("lua/policy/messages.lua")
 local warnings = require "veena.spec.warnings"
 
 local function rebalance(body, lib)
@@ -31,9 +32,9 @@ describe("a warning with a code", function()
       "this layout drops the goals: a, b" },
   } do
     local code, fields, message, key = table.unpack(case)
-    it(code .. " equals the one that an older server sends as text", function()
+    it(code .. " equals the one that accepted-warnings.txt has as a whole message", function()
       local new = warnings.new(code, fields)
-      local old = warnings.read{ warnings = { message } }[1]
+      local old = warnings.new(messages.parse(message))
       assert.equal(message, new.message)
       assert.same({ key, key }, { warnings.key(new), warnings.key(old) })
       assert.same({ code, new.rule, new.count }, { old.code, old.rule, old.count })
@@ -91,21 +92,21 @@ describe("a private module of the engine", function()
 
   it("is found in the policy and its modules, also where no trial gets", function()
     local policy = rebalance('\nlocal function unused() return require "engine.planner" end',
-      { helper = "--!veena 2\nreturn { pcall(require, 'engine.model'), require([[engine.goals]]) }" })
-    assert.same({ "rebalance.lua:3 engine.planner", "lib.helper:2 engine.model", "lib.helper:2 engine.goals" },
+      { helper = "--!veena 2\nreturn { pcall(require, 'engine.read.model'), require([[engine.clock]]) }" })
+    assert.same({ "rebalance.lua:3 engine.planner", "lib.helper:2 engine.read.model", "lib.helper:2 engine.clock" },
       list_uses(policy))
   end)
 
   it("is not the module `engine`, a rule, a comment or another string", function()
     assert.same({}, list_uses(rebalance([[
       require "engine"
-      require "rules.keep_apart" -- not require "engine.model"
-      local name = "engine.model"]])))
+      require "rules.keep_apart" -- not require "engine.read.model"
+      local name = "engine.read.model"]])))
   end)
 
-  it("is in no built-in policy, nor in a copy from an earlier release", function()
+  it("is in no built-in policy", function()
     local count = 0
-    local list <close> = assert(io.popen("ls policies/*.lua policies/rules/*.lua policies/compat/v0_*/*.lua"))
+    local list <close> = assert(io.popen("ls policies/*.lua policies/rules/*.lua"))
     for path in list:lines() do
       local file <close> = assert(io.open(path))
       for _, required in ipairs(veena.required_modules(file:read("a"))) do
@@ -117,7 +118,7 @@ describe("a private module of the engine", function()
   end)
 
   it("is reported by a check, outside the list that released programs count", function()
-    local result = veena.check({ rebalance = rebalance('require "engine.model"') },
+    local result = veena.check({ rebalance = rebalance('require "engine.read.model"') },
       { clusters = 1, strict = true, properties = { "answers" } })
     assert.is_true(result.ok)
     assert.same({}, result.warnings)

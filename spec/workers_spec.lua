@@ -37,6 +37,23 @@ local function at_most(count)
   end }]]):format(count))
 end
 
+describe("a topic that grows", function()
+  local controller = require "veena.spec.controller"
+
+  local function count_down(t)
+    local tally = controller.new_tally()
+    controller.update_tally(t.cluster, tally, 0, {})
+    return controller.read_tally(tally).down_at_end
+  end
+
+  it("is paused until its silent worker has expired", function()
+    local t = veena.timeline({}, group(ABC, ABC, 6)):advance(30):silence("a")
+    t:with{ topics = { { name = "jobs", partitions = 9 } } }:advance(2)
+    assert.equal(9, count_down(t))
+    assert.equal(0, count_down(t:advance(60)))
+  end)
+end)
+
 describe("a worker that fails", function()
   it("leaves its shards to the placement policy", function()
     local report = veena.simulate({ placement = at_most(2) }, group(ABC, ABC, 6), { fail = "a" })
@@ -148,10 +165,8 @@ describe("a described group of workers", function()
     for i = 1, 70 do
       table.insert(topics, { name = "more" .. i, partitions = 1 })
     end
-    for _, format in ipairs{ 1, 4, 6 } do
-      local c = group(ABC, { "a", "nobody" }, 4, { topics = topics, format = format })
-      assert.equal(0, veena.simulate({}, c).after.unplaced)
-    end
+    local c = group(ABC, { "a", "nobody" }, 4, { topics = topics })
+    assert.equal(0, veena.simulate({}, c).after.unplaced)
   end)
 
   it("serves the topics that are added later, and takes new tags", function()
@@ -214,5 +229,17 @@ describe("a shard's load", function()
     assert.same({}, t:advance(30).report.moves)
     assert.equal("a", t:set_load("jobs", 0, { cpu = 4 }):advance(30).report.moves[1].from)
     assert.error_matches(function() t:set_load("jobs", 12, { cpu = 1 }) end, "no partition jobs/12")
+  end)
+end)
+
+describe("a stopped topic", function()
+  it("ends its shards without an outage, and places them again once it is started", function()
+    local t = veena.timeline({}, group(ABC, ABC, 3))
+    t:with{ topics = { { name = "jobs", stopped = true } } }:advance(30)
+    for p = 0, 2 do
+      assert.equal("", t.cluster:assignment("jobs", p).owner_id)
+    end
+    t:with{ topics = { { name = "jobs", stopped = false } } }:advance(30)
+    assert.same({ a = 1, b = 1, c = 1 }, t.cluster:holders("jobs"))
   end)
 end)

@@ -24,7 +24,7 @@ cluster_lines = $(foreach f,$3,busted$(if $(filter $(call cluster_specs,$(ALONE_
 EXTENDED_UNITS := $(filter $(addprefix %/test_,service_replication fsm_random raft_faults), \
 	$(call all_units_of,release))
 # `make check` runs every case of these on a sample of its inputs, and `make check-extended` on all.
-SAMPLED_UNITS := $(addprefix $(B)/release/unit/test_,wal_disk fsm_slots fsm_protocol control_agreement)
+SAMPLED_UNITS := $(addprefix $(B)/release/unit/test_,wal_disk fsm_slots fsm_protocol trial_agreement)
 check_unit_lines = $(foreach u,$1,$(call unit_lines,unit,$u,SCALE=$(if $(filter $(SAMPLED_UNITS),$u),short,full)))
 # test_codec_suite needs test data from outside the project, so `make check` leaves it to the run under ASan.
 CHECK_UNITS := $(filter-out %/test_codec_suite $(EXTENDED_UNITS),$(call all_units_of,release))
@@ -34,9 +34,9 @@ ASAN_UNITS := $(filter-out %/test_raft_faults,$(call all_units_of,asan))
 # These take minutes and have no short form.
 FULL_ONLY_SPECS := $(call cluster_specs,runbook replay_incidents)
 
-# These take long, or need an older release, a proxy, a browser, a sanitizer or a tool that Debian lacks.
-EXTENDED_SPECS := $(call cluster_specs,chaos dashboard dashboard_queue editor leases map old_clients old_policies \
-	openapi proxy redis_versions site threads) $(patsubst %,tests/compat/%_spec.lua,interfaces plans python_programs slow)
+# These take long, or need the last release, a proxy, a browser, a sanitizer or a tool that Debian lacks.
+EXTENDED_SPECS := $(call cluster_specs,changes chaos dashboard dashboard_queue drafts editor forms leases map \
+	old_clients openapi predictions proxy redis_versions site threads) $(patsubst %,tests/compat/%_spec.lua,interfaces plans python_programs slow)
 CHECK_SPECS := $(filter-out $(FULL_ONLY_SPECS) $(EXTENDED_SPECS),$(CLUSTER_SPECS))
 # In the other specs, such cases and the long ones have the tag `extended`.
 TAGGED_SPECS := $(shell grep -l '#extended' $(CHECK_SPECS))
@@ -52,7 +52,7 @@ LONG_SPECS := $(call cluster_specs,recovery disks redis_routine restore_guards w
 	worker_node worker_liveness membership shard_runs worker_reload worker_readiness worker_python_runs account fault \
 	redis_faults bad_clients template queue stateless agent second_cluster stale_reads warnings side_effects \
 	shard_words release supervision policy_review mistakes liveness hosts guards serving shard_growth serving_driver)
-LONG_TAGGED_SPECS := $(call cluster_specs,redis_faults policy_pipeline liveness_policy policy_review \
+LONG_TAGGED_SPECS := $(call cluster_specs,second_cluster redis_faults policy_pipeline liveness_policy policy_review \
 	differential policy_folder disks conformance release author recovery policy_tools)
 # The list $2, starting with the words that match the patterns $1, in their order.
 starting_with = $(foreach p,$1,$(filter $p,$2)) $(filter-out $1,$2)
@@ -64,7 +64,7 @@ WAITING_JOBS = $(shell expr $(JOBS) + 5)
 responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 
 # `make test` leaves the long property tests to `make check`. Each of these takes several seconds.
-SLOW_UNITS := $(addprefix %/test_,net_peers wal_disk control_agreement control_compat raft_timing http_forward \
+SLOW_UNITS := $(addprefix %/test_,net_peers wal_disk trial_agreement control_compat raft_timing http_forward \
 	http_limits node_membership node_images node_cluster fsm_slots fsm_reader)
 QUICK_UNITS := $(filter-out $(SLOW_UNITS),$(CHECK_UNITS))
 WITHOUT_SLOW_SPECS := $(addprefix --exclude-pattern=,^check_spec ^balancer ^hostile ^rest_spec) --filter-out=checker \
@@ -81,20 +81,19 @@ tools_line = busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(filter
 # This tests a linter, so it runs with the linters.
 LINTER_SPEC := tests/lint/lint_spec.lua
 
-# The policy specs take too long under AddressSanitizer for one program.
-# $1 a name, $2 the range of the files' first letters, $3 options of busted
-asan_spec_line = busted 900 policies-asan/$1 LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(call LUA_PATHS,asan) \
-	$(BUSTED) --filter-out=checker --exclude-pattern=^rest_spec '--exclude-pattern=^[^$2]' $3 $(SPECS)
+# The policy specs take ten times as long under AddressSanitizer, so each file of spec/ is a program of its own. The
+# random fleets of rest_spec and of the policy checker would take too long even so.
+ASAN_SPECS := $(filter-out spec/rest_spec.lua spec/check_spec.lua,$(filter spec/%_spec.lua,$(FILES))) contrib/policies
+asan_spec_line = busted 900 policies-asan/$(notdir $(1:.lua=)) LD_PRELOAD=$$(gcc -print-file-name=libasan.so) \
+	$(call LUA_PATHS,asan) $(BUSTED) --filter-out=checker $1
 
-# $1 options of busted for the policy specs under AddressSanitizer. `nice` leaves the CPU to any clusters beside them.
+# $1 patterns of the policy specs that do not run under AddressSanitizer. `nice` leaves the CPU to any clusters beside them.
 define plan_analysis
 $(foreach t,$(filter-out lint-cppcheck,$(LINTS)) lint-go,exit 1800 lint/$(t:lint-%=%) nice $(MAKE) -k B=$(B) $t$(newline))
 busted 300 lint/spec $(call LUA_PATHS,release) nice $(BUSTED) $(LINTER_SPEC)
 exit 60 lint/edge-cases $(LUA) tests/lint/facts.lua .
 exit 60 lint/hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
-$(call asan_spec_line,spec,a-k,$1)
-$(call asan_spec_line,spec-l-r,l-r,$1)
-$(call asan_spec_line,spec-s-z,s-z,$1)
+$(foreach s,$(filter-out $1,$(ASAN_SPECS)),$(call asan_spec_line,$s)$(newline))
 counts 900 instructions/micro BENCH=$(B)/release/bench nice $(LUA) tests/bench/micro.lua
 counts 900 instructions/turns nice env $(count_turns)
 endef
@@ -134,7 +133,7 @@ counts 1800 simulator/sim nice $(B)/sim/simulator check
 counts 900 model/spin nice $(call model_run,short)
 $(call spec_line,1800,short,--tags=extended,-extended)
 $(go_race_line)
-$(call plan_analysis,--exclude-pattern=balancer)
+$(call plan_analysis,spec/balancer%)
 jobs 3
 $(journeys_line)
 $(call cluster_lines,1200,short,$(call starting_with,$(LONG_TAGGED_SPECS),$(TAGGED_SPECS)), \
@@ -185,9 +184,7 @@ jobs $(BUSY_JOBS)
 $(call cluster_lines,3600,full,$(CONFORMANCE_SPEC),$(CONFORMANCE_TAGS:%=--exclude-tags=%))
 $(call cluster_lines,3600,full,$(filter-out $(CONFORMANCE_SPEC) $(CHECKER_SPEC),$(CLUSTER_SPECS)))
 $(differential_lines)
-$(foreach t,$(EARLIER_TREES),busted! 3600 cluster/from-$(notdir $t) $(call cluster_run,release,$t) $(RELEASE_SPECS)$(newline))
-$(foreach t,$(EARLIER_TREES) $(OLD_TREE),busted 3600 cluster/compat-$(notdir $t) \
-	$(call cluster_run,release,$t) tests/compat$(newline))
+busted 3600 cluster/compat $(call cluster_run,release) tests/compat
 wait $(BUSY_JOBS)
 $(call unit_lines,unit,$(call all_units_of,release),SCALE=full)
 $(plan_sanitized_units)
@@ -200,7 +197,7 @@ test: deps-test ## Run the quick tests: unit tests, policy specs and one cluster
 	@$(MAKE) test-run
 check: deps-check ## Test every feature on the normal build: unit tests, policy specs and clusters
 	@$(MAKE) $(if $(call suites_outside,check),check-both,check-run)
-check-extended: deps-check-extended ## Run the rest of CI: linters, sanitizers, simulator, models, older releases, browser and journeys
+check-extended: deps-check-extended ## Run the rest of CI: linters, sanitizers, simulator, models, the last release, browser and journeys
 	@$(MAKE) check-extended-run
 faults: deps ## Run every suite at full length with fresh seeds, and the slow analyzers (SEED=n)
 	@list=$$(tests/pass-list $(B)/check $(SEED)) && echo "Testing with SEED=$${list##*-}" && \
@@ -227,7 +224,7 @@ check-extended-build: all $(CLUSTER_HELPERS) $(OLD_VEENAD) $(ASAN_UNITS) $(TSAN_
 	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(API_TABLES) $(B)/sim/simulator \
 	$(B)/release/bench/turns $(EXTENDED_UNITS) $(SAMPLED_UNITS)
 check-both-build: check-build check-units check-extended-build
-faults-build: check-both-build $(call all_units_of,release) $(EARLIER_TREES:%=%/build/veenad)
+faults-build: check-both-build $(call all_units_of,release)
 
 $(B)/check/log:
 	@mkdir -p $@

@@ -82,4 +82,9 @@ describe("the build", function()
 		assert.not_matches("CC release", out)
 		assert.equal("CC release src/base/wake.c\n", check_libraries("0x075000"))
 	end)
+
+	it("names a compiler that is too old", function()
+		local older = "#undef __GNUC__\n#define __GNUC__ 15\n#undef __clang_major__\n#define __clang_major__ 21"
+		assert.matches("veena needs GCC 16", check_libraries("0x075000\n" .. older), 1, true)
+	end)
 end)

@@ -16,15 +16,16 @@ TSAN_UNITS := $(patsubst %.c,$(B)/tsan/unit/%,$(notdir $(shell grep -lsF '<pthre
 # The tests' own code need not be fast, and compiles in half the time.
 $(B)/release/tests/unit/%.o: private CFLAGS_release += -Og
 
-# The reference that our HTTP parser is compared with.
+# The references that our MessagePack codec and HTTP parser are compared with.
+TEST_LIBS_codec := $(call pkg_libs,$(MSGPACK),msgpackc)
 TEST_LIBS_http := -lhttp_parser
 
 # gold links the hundreds of test programs in half the time.
 FAST_LD := $(if $(shell command -v ld.gold),-fuse-ld=gold)
 
-# $1 variant, $2 folder
+# $1 variant, $2 folder. The tests of control push policies, which takes the trial runs.
 define unit_rules
-$(call unit_programs_of,$1,$2): $(B)/$1/unit/%: $(B)/$1/tests/unit/$2/%.o $(call archives_of,$1,$2)
+$(call unit_programs_of,$1,$2): $(B)/$1/unit/%: $(B)/$1/tests/unit/$2/%.o $(call archives_of,$1,$(2:control=trial))
 	@mkdir -p $$(@D)
 	$$(say) "LD $1 $$@"
 	$$(Q)$$(call linker,$1) $$(FAST_LD) -o $$@ $$< $$(call group,$$(filter %.a,$$^)) -lcmocka $$(TEST_LIBS_$2) \
@@ -63,9 +64,6 @@ $(B)/interop/mirror: $(B)/release/tests/interop/mirror.o $(call archives_of,rele
 	@mkdir -p $(@D)
 	$(Q)$(call linker,release) -o $@ $< $(call group,$(filter %.a,$^)) $(call libs_of,bbolt)
 
-TREES ?= 100
-TOPICS ?= 100000
-PARTS ?= 10
 .PHONY: interop deps-interop
 deps-interop:
 	$(call install_debs,$(BUILD_DEBS) $(INTEROP_DEBS))
@@ -75,8 +73,8 @@ interop: deps-interop ## Exchange files with Go's bbolt, etcd and bcrypt (TREES=
 	@mkdir -p $(B)/interop/files
 	@DIR=$(B)/interop/files BOLT=$(B)/interop/bolt MIRROR=$(B)/interop/mirror VEENA=$(B)/veena \
 		HTPASSWD=$(B)/interop/htpasswd BCRYPT=$(B)/release/unit/test_service_bcrypt \
+		TREES=$(or $(TREES),100) TOPICS=$(or $(TOPICS),100000) PARTS=$(or $(PARTS),10) \
 		$(LUA) tests/interop/interop.lua
-export TREES TOPICS PARTS
 
 # ---- simulator: the daemon's objects with its own clock, network and disk ----
 
@@ -136,45 +134,24 @@ CLUSTER_HELPERS := $(B)/release/lib/proc.so $(PRELOADS) $(B)/release/lib/bolt.so
 
 # Upgrade tests run against the newest release in tests/releases.txt, built from git history. FROM=COMMIT selects
 # another commit, and OLD_TREE=DIR a tree that is already built. Without either, those tests report a skip.
-RELEASES := $(shell awk '/^[0-9]/ { print $$2 }' tests/releases.txt)
-FROM ?= $(lastword $(RELEASES))
-commit_of = $(shell git rev-parse -q --verify --short '$1^{commit}' 2>/dev/null)
-OLD_COMMIT := $(call commit_of,$(FROM))
+FROM ?= $(shell awk 'END { print $$2 }' tests/releases.txt)
+OLD_COMMIT := $(shell git rev-parse -q --verify --short '$(FROM)^{commit}' 2>/dev/null)
 # Tests build it without optimisation, to save time. Benchmarks need it optimised like the build they compare it with.
 OLD_FLAGS := $(if $(filter bench%,$(MAKECMDGOALS)),-O2 -flto=auto)
 OLD_DIR := $(B)/from$(if $(OLD_FLAGS),-lto)
 OLD_TREE ?= $(if $(OLD_COMMIT),$(OLD_DIR)/$(OLD_COMMIT))
 OLD_VEENAD := $(if $(OLD_TREE),$(OLD_TREE)/build/veenad)
-old_env = $(if $1,OLD_TREE=$1 VEENAD_OLD=$1/build/veenad OLD_VEENA=$1/build/veena)
-OLD_ENV := $(call old_env,$(OLD_TREE))
-# The trees of the other releases, which only `make faults` builds.
-EARLIER_TREES := $(addprefix $(OLD_DIR)/,$(filter-out $(OLD_COMMIT),$(foreach r,$(RELEASES),$(call commit_of,$r))))
-# Release 0.3.0 is the last without a layout policy. Some tests need its policy modules and its stored parameters.
-PRE_LAYOUT_TREE := $(addprefix $(OLD_DIR)/,$(call commit_of,$(word 3,$(RELEASES))))
-check-extended-build upgrade \
-	$(if $(SPEC),$(if $(strip $(foreach w,layout old_policies policy_review,$(findstring $w,$(SPEC)))),cluster),cluster): \
-	$(PRE_LAYOUT_TREE:%=%/build/veenad)
-# Release 0.5.0 is the last without liveness rules and without a rollback of several policies in one request.
-PRE_RULES_TREE := $(addprefix $(OLD_DIR)/,$(call commit_of,$(word 5,$(RELEASES))))
-check-extended-build $(if $(SPEC),$(if $(strip $(foreach w,policy_folder policy_observer simulate side_effects, \
-	$(findstring $w,$(SPEC)))),cluster),cluster): \
-	$(PRE_RULES_TREE:%=%/build/veenad)
-RELEASE_SPECS := $(call cluster_specs,release old_clients old_policies health corruption credentials)
-# The overrides let 0.1.0 build with newer compilers and either name of msgpack-c.
+OLD_ENV = $(if $(OLD_TREE),OLD_TREE=$(OLD_TREE) VEENAD_OLD=$(OLD_TREE)/build/veenad OLD_VEENA=$(OLD_TREE)/build/veena)
+RELEASE_SPECS := $(call cluster_specs,release member_directories outdated_policies old_clients health)
 $(OLD_DIR)/%/build/veenad:
 	$(say) "BUILD $*"
 	$(Q)mkdir -p $(OLD_DIR)/$* && git archive $* | tar x -C $(OLD_DIR)/$*
 	$(Q)$(MAKE) -C $(OLD_DIR)/$* B=build VARIANT=release COMMIT=$* CC=$(call quote,$(CC)) WARNINGS=-w \
 		CFLAGS_release='-g0 $(OLD_FLAGS)' LDFLAGS_release='$(OLD_FLAGS)' \
-		PKG_INCLUDES='$(PKG_INCLUDES)' LIBS_net='$(LIBS_net)' \
-		LIBS_model='$(LIBS_codec) $(LIBS_model)' build/veena build/veenad \
-		$$(grep -q "^PROGRAMS.*/spec.so" $(OLD_DIR)/$*/Makefile && echo build/lib/veena/spec.so) >$(OLD_DIR)/$*.log
+		build/veena build/veenad build/lib/veena/spec.so >$(OLD_DIR)/$*.log
 
 # $1: the variant of the daemon. What several threads share is looked at by the thread sanitizer.
-# $2, optional: the tree of another release than the newest.
-cluster_run = $(call LUA_PATHS,release) VEENAD=$(B)/$1/veenad VEENA=$(B)/veena \
-	$(addprefix PRE_LAYOUT_TREE=,$(PRE_LAYOUT_TREE)) $(addprefix PRE_RULES_TREE=,$(PRE_RULES_TREE)) \
-	$(call old_env,$(or $2,$(OLD_TREE))) $(runner_$1) $(BUSTED)
+cluster_run = $(call LUA_PATHS,release) VEENAD=$(B)/$1/veenad VEENA=$(B)/veena $(OLD_ENV) $(runner_$1) $(BUSTED)
 variant_of = $(if $(filter %/threads_spec.lua,$1),tsan,release)
 
 .PHONY: spec cluster
@@ -188,18 +165,18 @@ docs: all $(CLUSTER_HELPERS) ## Regenerate docs/reference from the programs
 	REWRITE=1 $(call cluster_run,release) --output=TAP tests/cluster/specs/manual/reference_spec.lua
 
 .PHONY: upgrade
-upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Test a rolling upgrade from the last release (FROM=commit)
+upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Open the data of every release, and test a rolling upgrade from the last (FROM=commit)
 	@test -n "$(OLD_TREE)" || { echo "commit $(FROM) is not in this clone; fetch it or set OLD_TREE" >&2; exit 2; }
 	$(call cluster_run,release) --output=TAP $(RELEASE_SPECS)
 
 .PHONY: compat
 compat: all $(CLUSTER_HELPERS) $(B)/release/lib/veena/spec.so $(OLD_VEENAD) ## Run the last release's specs, policies and driver, and compare interfaces (FROM=commit)
-	$(call install_debs,$(COMPAT_DEBS))
 	$(call cluster_run,release) --output=TAP $(if $(FILTER),--filter='$(FILTER)') tests/compat
 
 .PHONY: fixtures
-fixtures: $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Write tests/fixtures/VERSION with the last release in tests/releases.txt
-	$(call LUA_PATHS,release) $(OLD_ENV) $(LUA) tests/fixtures/write.lua $$(awk 'END { print $$1 }' tests/releases.txt)
+fixtures: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Write what tests/fixtures/VERSION lacks, with the last release in tests/releases.txt
+	$(Q)cd $(OLD_TREE)/contrib/go && $(GO_ENV) go build -o ../../build/ ./cmd/example-broker
+	$(call LUA_PATHS,release) $(OLD_ENV) $(LUA) tests/fixtures/write.lua
 
 .PHONY: chaos
 chaos: all $(CLUSTER_HELPERS) ## Inject faults into servers, then into brokers, for T seconds each

@@ -7,7 +7,7 @@
 --
 -- A record is the line "SEQUENCE ID MILLISECONDS EPOCH SCHEMA_VERSION". One leader writes in each epoch, so two logs
 -- that end in the same epoch agree up to the shorter one's end. A follower uses that to find what it must truncate.
--- A single owner writes "SEQUENCE ID MILLISECONDS @LOG_EPOCH", in which older data nodes see no epoch.
+-- A single owner writes "SEQUENCE ID MILLISECONDS @LOG_EPOCH".
 
 local disk = require "disk"
 local loop = require "veena.member.loop"
@@ -18,8 +18,6 @@ local view = require "veena.member.view"
 
 local RECORDS_MAX = 1000 -- per fetch
 local REPLY_S = 2 -- A follower that gets no reply for this long accuses its leader.
-local FREEZE_S = 10 -- A source of release 0.1.0 thaws by itself after this long.
-local SETTLE_S = 3 -- The target completes a move only while this much of the freeze is left.
 
 local driver = { options = { { name = "root", kind = "text" }, { name = "producer", kind = "flag" } },
   partition_stats = false, list = disk.list, close = disk.flush }
@@ -176,12 +174,11 @@ end
 function driver.copy(p, final)
   local a, s = p.assignment, p.state
   disk.require_broker(a.owner_id)
-  if final and loop.now() > (s.deadline or 0) then
-    s.until_s, s.deadline = math.ceil(term.now()) + FREEZE_S, loop.now() + FREEZE_S - SETTLE_S
-    disk.send(a.owner_id, p.key .. ".freeze", { move_id = a.move_id, by = disk.id, until_s = s.until_s })
+  if final then
+    disk.send(a.owner_id, p.key .. ".freeze", { move_id = a.move_id, by = disk.id })
   end
   local reply = disk.peek(a.owner_id, p.key .. ".frozen") or {}
-  local frozen = reply.move_id == a.move_id and reply.by == disk.id and reply.until_s == s.until_s
+  local frozen = reply.move_id == a.move_id and reply.by == disk.id
   local quota = p:copy_quota()
   if quota == 0 then
     return false, s.copied

@@ -1,8 +1,10 @@
 # The Go module: the example broker, its demo and its checks.
 
-# Debian's Go is the oldest that the module supports, so it is preferred. GO_BIN selects another.
-GO_BIN ?= $(dir $(firstword $(wildcard /usr/lib/go/bin/go) $(shell command -v go)))
-GO_ENV = env -u GOROOT PATH=$(call quote,$(GO_BIN)):"$$PATH" GOFLAGS=-buildvcs=false GOPROXY=off
+GO_VERSION := $(shell sed -n 's/^go //p' contrib/go/go.mod)
+# Stops make at the first recipe that needs Go, unless a recent one is in PATH.
+require_go = $(if $(shell { echo go$(GO_VERSION); go env GOVERSION 2>/dev/null || echo go0; } | sort -CV && echo yes),,\
+	$(error this needs Go $(GO_VERSION) or later in PATH; get it from https://go.dev/dl/))
+GO_ENV = $(require_go)env GOFLAGS=-buildvcs=false GOPROXY=off
 # Go compiles much of the standard library again for each value of CGO_ENABLED. A test driver needs cgo, so `make check`
 # uses it for all that it has to build. Other targets build static programs, but keep those that are up to date.
 CGO := $(if $(filter check-build go-test-plain,$(MAKECMDGOALS)),1,0)
@@ -23,13 +25,14 @@ $(B)/broken-broker: $(GO_FILES) $(wildcard tests/conformance/*) tests/limp/hooks
 # With an empty cache, Go builds that run side by side would each compile the standard library.
 $(B)/broken-broker $(B)/connections-driver $(B)/limp: | $(B)/example-broker
 
+check-build $(if $(findstring patterns,$(or $(SPEC),patterns)),cluster): $(B)/example-worker
 check-build check-extended-build $(if $(findstring conformance,$(or $(SPEC),conformance)),cluster): $(B)/example-broker \
 	$(B)/broken-broker
-chaos $(if $(strip $(foreach name,runbook docs disks machine console,$(findstring $(name),$(SPEC)))),cluster): $(B)/example-broker
+chaos upgrade $(if $(strip $(foreach name,runbook docs disks machine console directories,$(findstring $(name),$(SPEC)))),cluster): $(B)/example-broker
 
 .PHONY: deps-go example-broker fleet fleet-clean demo-broker lint-go go-test go-test-plain bench-broker bench-copy-rate
 deps-go:
-	$(if $(GO_BIN),,$(call install_debs,$(GO_DEBS)))
+	@:$(require_go)
 example-broker: deps-go ## Build the example broker in Go
 	@$(MAKE) $(B)/example-broker
 
@@ -43,11 +46,13 @@ demo-broker: deps-build example-broker ## Install dependencies, and run a server
 	@$(MAKE) $(parallel) all
 	@BIN=$(B) exec contrib/go/demo
 
+STATICCHECK ?= staticcheck
+in_go_modules = for d in $(GO_MODULES); do (cd $$d && $(GO_ENV) CGO_ENABLED=0 $1 ./...) || exit; done
 lint: lint-go
 lint-go:
 	$(Q)! $(GO_ENV) gofmt -l $(GO_MODULES) | sed 's/$$/ is not formatted; run gofmt -w/' | grep .
-	$(Q)for d in $(GO_MODULES); do \
-		(cd $$d && $(GO_ENV) CGO_ENABLED=0 go vet ./... && $(GO_ENV) CGO_ENABLED=0 go-staticcheck ./...) || exit; done
+	$(Q)$(call in_go_modules,go vet)
+	$(call if_installed,$(STATICCHECK),$(call in_go_modules,$(STATICCHECK)))
 
 GO_TEST_ENV = $(GO_ENV) VEENAD=$(call quote,$(abspath $(B)/veenad))
 go-test: $(B)/veenad ## Test the Go module with the race detector

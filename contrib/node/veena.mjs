@@ -1,4 +1,4 @@
-// The veena client for Node 18 and later. It runs a worker's shards, and finds the shard of a key.
+// The veena client for Node 26 and later. It runs a worker's shards, and finds the shard of a key.
 //
 // The file has four parts, each of which uses only those before it: connections, the client, routes and the worker.
 // The first two follow "Connecting to the servers" in docs/reference/protocol.md. The rule numbers of the last part are
@@ -12,9 +12,12 @@ import http from "node:http";
 import https from "node:https";
 import net from "node:net";
 import os from "node:os";
+import consumers from "node:stream/consumers";
 import timers from "node:timers/promises";
 import tls from "node:tls";
-import { inspect } from "node:util";
+import { inspect, isDeepStrictEqual } from "node:util";
+import threads from "node:worker_threads";
+import { crc32 } from "node:zlib";
 
 const DEFAULT_URL = "http://127.0.0.1:7942";
 const TIMEOUT_MS = 3000;
@@ -50,9 +53,26 @@ function asVeenaError(error) {
   throw error;
 }
 
+/**
+ * Node keeps the reason for a failed connection or fetch in nested errors.
+ * @param {unknown} error
+ */
+function findInnermost(error) {
+  const seen = new Set();
+  let innermost = error;
+  while (innermost instanceof Error && !seen.has(innermost)) { // Causes can form a cycle.
+    seen.add(innermost);
+    if (innermost instanceof SuppressedError) innermost = innermost.suppressed; // It came before that of the disposal.
+    else innermost = (innermost instanceof AggregateError ? innermost.errors[0] : innermost.cause) ?? innermost;
+  }
+  return innermost;
+}
+
 /** @param {unknown} error */
 function messageOf(error) {
-  return error instanceof Error ? error.message : String(error);
+  const reason = error instanceof Error && !error.message ? findInnermost(error) : error;
+  if (reason instanceof Error) return reason.message || reason.name;
+  return typeof reason === "string" ? reason : inspect(reason);
 }
 
 /**
@@ -62,6 +82,21 @@ function messageOf(error) {
  */
 async function pause(ms, signal) {
   await timers.setTimeout(Math.max(ms, 0), undefined, { signal }).catch(() => {});
+}
+
+/**
+ * Returns the promise's result, or undefined once the signal aborts.
+ * @template T
+ * @param {Promise<T>} promise
+ * @param {AbortSignal} signal
+ * @returns {Promise<T | undefined>}
+ */
+function unlessAborted(promise, signal) {
+  return new Promise((resolve, reject) => {
+    const abandon = () => resolve(undefined);
+    signal.addEventListener("abort", abandon);
+    promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", abandon));
+  });
 }
 
 /** Returns a controller whose signal may have many listeners without a warning of a leak. */
@@ -107,32 +142,48 @@ function portOf(url) {
 /**
  * Returns undefined unless the text is an HTTP or HTTPS URL. Its scheme is optional.
  * @param {string} text
+ * @param {string} [defaultScheme]
  */
-function parseUrl(text) {
-  try {
-    const url = new URL(text.includes("://") ? text : `http://${text}`);
-    return ["http:", "https:"].includes(url.protocol) ? url : undefined;
-  } catch {
-    return undefined;
-  }
+function parseUrl(text, defaultScheme = "http") {
+  const url = URL.parse(text.includes("://") ? text : `${defaultScheme}://${text}`);
+  return url && ["http:", "https:"].includes(url.protocol) ? url : undefined;
 }
 
 /**
- * Returns the proxy that the environment names for this URL, if there is one.
+ * Returns whether this item of no_proxy is the server's name, a domain above it, its address, or a network with that.
+ * @param {URL} url
+ * @param {string} item
+ */
+function isExempt(url, item) {
+  const host = hostOf(url).replace(/\.$/, "");
+  if (item === "*" || item === url.host) return true;
+  if (!net.isIP(host)) return `.${host}`.endsWith(`.${item.replace(/^\.|\.$/g, "")}`);
+  const family = net.isIPv6(host) ? "ipv6" : "ipv4";
+  const maxBits = net.isIPv6(host) ? 128 : 32;
+  const [, address = "", bits = maxBits] = item.match(/^([^/]+)(?:\/(\d+))?$/) ?? [];
+  if (net.isIP(address) !== net.isIP(host) || Number(bits) > maxBits) return false;
+  const network = new net.BlockList();
+  network.addSubnet(address, Number(bits), family);
+  return network.check(host, family);
+}
+
+/**
+ * Returns the proxy that the environment names for this URL, if there is one. It reads the variables as the veena
+ * command does, which ignores HTTP_PROXY in upper case.
  * @param {URL} url
  */
 function findProxy(url) {
   /** @param {string} name */
-  const read = (name) => process.env[name] ?? process.env[name.toUpperCase()] ?? "";
-  const name = url.protocol === "https:" ? "https_proxy" : "http_proxy";
-  const host = hostOf(url);
+  const read = (name) => process.env[name] || process.env[name.toUpperCase()] || "";
+  const own = url.protocol === "https:" ? read("https_proxy") : process.env.http_proxy;
+  const text = own || read("all_proxy");
   const exceptions = read("no_proxy").toLowerCase().match(/[^\s,]+/g) ?? [];
-  const isExcepted = exceptions.some((item) => {
-    return item === "*" || item === url.host || `.${host}`.endsWith(`.${item.replace(/^\./, "")}`);
-  });
-  if (!read(name) || isExcepted || isLoopbackHost(host)) return undefined;
-  const proxy = parseUrl(read(name));
-  if (proxy?.protocol !== "http:") throw new TypeError(`${name} must be a URL such as http://proxy:3128`);
+  if (!text || text.startsWith("socks") || isLoopbackHost(hostOf(url))) return undefined;
+  if (exceptions.some((item) => isExempt(url, item))) return undefined;
+  const proxy = parseUrl(text);
+  if (proxy?.protocol !== "http:") {
+    throw new TypeError(`${own ? url.protocol.slice(0, -1) : "all"}_proxy must be a URL such as http://proxy:3128`);
+  }
   return proxy;
 }
 
@@ -163,6 +214,8 @@ class Server {
   constructor(url, proxy) {
     this.url = url;
     this.proxy = proxy;
+    /** For errors. */
+    this.name = proxy ? `${url.host} through the proxy ${proxy.host}` : url.host;
     this.host = hostOf(url);
     this.port = portOf(url);
     this.ips = net.isIP(this.host) ? [this.host] : [];
@@ -233,6 +286,7 @@ function createAgent(server, secureContext) {
   if (!proxy) return agent;
 
   /**
+   * The tunnel of Node's option `proxyEnv` would wait for a silent proxy for IDLE_MS, and keep the process alive.
    * @param {tls.ConnectionOptions} tlsOptions
    * @param {(error: Error | null, socket?: tls.TLSSocket) => void} done
    */
@@ -320,13 +374,6 @@ function send({ server, ip, agent }, message, signal) {
 }
 
 /** @param {http.IncomingMessage} response */
-async function readText(response) {
-  let text = "";
-  for await (const chunk of response.setEncoding("utf8")) text += chunk;
-  return text;
-}
-
-/** @param {http.IncomingMessage} response */
 function clusterOf(response) {
   return String(response.headers["x-veena-cluster"] ?? "");
 }
@@ -341,7 +388,7 @@ function clusterOf(response) {
 async function probe(target, cluster, signal) {
   try {
     const response = await send(target, { method: "GET", path: "/readyz" }, signal);
-    await readText(response);
+    await consumers.text(response);
     await timers.setImmediate(); // The connection returns to its pool, where the next heartbeat finds it.
     if (!response.headers["x-veena-node"] || clusterOf(response) !== cluster) return "foreign";
     return response.statusCode === 200 ? "ready" : "unready";
@@ -469,8 +516,7 @@ class Servers {
     const generation = this.generation;
     if (server.ips.length === 0) await server.resolve(timeoutMs);
     const key = Servers.#agentKey(server, keepsLease);
-    const agent = this.#agents.get(key) ?? createAgent(server, this.#secureContext);
-    this.#agents.set(key, agent);
+    const agent = this.#agents.getOrInsertComputed(key, () => createAgent(server, this.#secureContext));
     return { server, ip: server.ips[0], agent, generation };
   }
 
@@ -497,7 +543,7 @@ class Servers {
   }
 
   /**
-   * Takes the field `servers` of the response to a registration or heartbeat. Older servers do not send it.
+   * Takes the field `servers` of the response to a registration or heartbeat.
    * @param {string} cluster
    * @param {unknown} addresses
    */
@@ -603,24 +649,17 @@ class Servers {
 
 const HEDGED_SENDS = 6; // within one timeout
 
-// OpenSSL's trust settings for a certificate, in DER: "trusted to authenticate TLS servers".
-const TRUSTED_FOR_SERVERS = Buffer.from("300c300a06082b06010505070301", "hex");
-
 /**
- * Trusts only these certificates. Node 18 has no option to accept an intermediate CA without its root, as veena's
- * servers do. OpenSSL accepts one that is a TRUSTED CERTIFICATE, so each certificate is rewritten in that form.
+ * Trusts only these certificates. Like veena's servers, it accepts an intermediate CA without its root.
  * @param {string} path
  * @param {string} pem
  */
 function createSecureContext(path, pem) {
   const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
   if (!blocks) throw new TypeError(`${path} does not hold PEM certificates`);
-  const ca = blocks.map((block) => {
-    const der = Buffer.concat([new X509Certificate(block).raw, TRUSTED_FOR_SERVERS]);
-    const lines = der.toString("base64").match(/.{1,64}/g) ?? [];
-    return ["-----BEGIN TRUSTED CERTIFICATE-----", ...lines, "-----END TRUSTED CERTIFICATE-----", ""].join("\n");
-  });
-  return tls.createSecureContext({ ca });
+  // Parse each certificate, because a secure context silently ignores an invalid one.
+  const ca = blocks.map((block) => new X509Certificate(block).toString());
+  return tls.createSecureContext({ ca, allowPartialTrustChain: true });
 }
 
 /** @param {string} path */
@@ -639,15 +678,18 @@ function formatBearer(token) {
   return `Bearer ${token.trim()}`;
 }
 
-/** @param {string | string[]} urls */
-function parseServerUrls(urls) {
+/**
+ * @param {string | string[]} urls
+ * @param {string} [cacert] With a CA, an address without a scheme means HTTPS.
+ */
+function parseServerUrls(urls, cacert) {
   const texts = typeof urls === "string" ? urls.match(/[^\s,]+/g) : urls;
   if (!texts?.length) throw new TypeError("no server URL is configured");
   return texts.map((text) => {
     if (text.includes("@")) {
       throw new TypeError("a server URL must not contain a login; use VEENA_USER and VEENA_PASSWORD");
     }
-    const url = parseUrl(text);
+    const url = parseUrl(text, cacert ? "https" : "http");
     if (!url) throw new TypeError(`"${text}" is not a server URL such as https://n1:7942`);
     return url;
   });
@@ -659,7 +701,7 @@ function parseServerUrls(urls) {
  * @returns {Promise<any>}
  */
 async function readJson(response) {
-  const text = await readText(response);
+  const text = await consumers.text(response);
   const status = response.statusCode ?? 0;
   const isUnframed = status === 200 && !response.headers["content-length"];
   if (text === "" && !isUnframed) return {};
@@ -736,7 +778,7 @@ export class Client {
    * @param {ClientOptions} [options]
    */
   constructor(urls, { tokenFile = "", token, user, password = "", cacert = "", learnServers = true } = {}) {
-    this.#servers = new Servers(parseServerUrls(urls), learnServers);
+    this.#servers = new Servers(parseServerUrls(urls, cacert), learnServers);
     this.#tokenFile = tokenFile;
     this.#cacert = cacert;
     if (tokenFile) {
@@ -800,10 +842,10 @@ export class Client {
    * @returns {Promise<never>}
    */
   watch(path, handle, options = {}) {
-    return this.#exchange({ method: "GET", path, headers: options.headers }, options, async (response, timeout) => {
+    return this.#exchange({ method: "GET", path, headers: options.headers }, options, async (response, refresh) => {
       let rest = "";
       for await (const chunk of response.setEncoding("utf8")) {
-        timeout.refresh();
+        refresh();
         const lines = (rest + chunk).split("\n");
         rest = lines.pop() ?? "";
         for (const line of lines) {
@@ -821,7 +863,7 @@ export class Client {
    * @template T
    * @param {Message} message
    * @param {RequestOptions} options
-   * @param {(response: http.IncomingMessage, timeout: NodeJS.Timeout) => Promise<T>} read
+   * @param {(response: http.IncomingMessage, refreshTimeout: () => void) => Promise<T>} read
    * @returns {Promise<T>}
    */
   async #exchange(message, { keepsLease = false, timeoutMs = TIMEOUT_MS, signal }, read, isStream = false) {
@@ -833,24 +875,34 @@ export class Client {
 
     const attempt = new AbortController();
     const cancel = () => attempt.abort();
+    // Node runs due timers before it reads its sockets, so after a long turn the response may only be unread.
+    /** @type {NodeJS.Immediate | undefined} */
+    let expiry;
     const expire = () => attempt.abort(new Error(`no response for ${Math.round(timeoutMs)} ms`));
-    const timeout = setTimeout(expire, timeoutMs);
+    const timeout = setTimeout(() => {
+      expiry = setImmediate(expire);
+    }, timeoutMs);
+    const refresh = () => {
+      clearImmediate(expiry);
+      timeout.refresh();
+    };
     signal?.addEventListener("abort", cancel);
     if (isStream) this.#servers.streams.add(attempt);
     try {
       signal?.throwIfAborted();
       const response = await send(target, { ...message, headers: { ...headers, ...message.headers } }, attempt.signal);
       await throwUnlessSuccessful(response);
-      return await read(response, timeout);
+      return await read(response, refresh);
     } catch (thrown) {
       if (signal?.aborted) throw new VeenaError("the request was cancelled", "cancelled");
       const problem = messageOf(attempt.signal.reason ?? thrown);
-      const error = thrown instanceof VeenaError ? thrown : new VeenaError(`${target.server.url.host}: ${problem}`);
+      const error = thrown instanceof VeenaError ? thrown : new VeenaError(`${target.server.name}: ${problem}`);
       if (error.status === undefined) attempt.abort(); // The response may be unread, so its connection is useless.
       this.#servers.noteFailure(target, error);
       throw error;
     } finally {
       clearTimeout(timeout);
+      clearImmediate(expiry);
       signal?.removeEventListener("abort", cancel);
       this.#servers.streams.delete(attempt);
     }
@@ -885,13 +937,6 @@ export class Client {
 
 const SILENCE_MS = 5000; // A stream of routes has a line every 2 to 3 seconds.
 
-// Node 18 has no zlib.crc32.
-const CRC_TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
-  let crc = byte;
-  for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
-  return crc;
-});
-
 /**
  * Returns the CRC-32 of the key, in UTF-8 if it is a string, modulo the topic's number of shards.
  * @param {string | Uint8Array} key
@@ -899,11 +944,10 @@ const CRC_TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
  */
 export function shardOf(key, count) {
   if (!Number.isInteger(count) || count < 1) throw new RangeError("the shard count must be a positive integer");
-  const bytes = typeof key === "string" ? Buffer.from(key) : key;
-  if (!(bytes instanceof Uint8Array)) throw new TypeError("a key must be a string or a Uint8Array");
-  let crc = 0xffffffff;
-  for (const byte of bytes) crc = CRC_TABLE[(crc ^ byte) & 0xff] ^ (crc >>> 8);
-  return (~crc >>> 0) % count;
+  if (typeof key !== "string" && !(key instanceof Uint8Array)) {
+    throw new TypeError("a key must be a string or a Uint8Array");
+  }
+  return crc32(key) % count;
 }
 
 /**
@@ -1042,6 +1086,14 @@ const SLOW_STOP_MS = 30_000; // Work that takes longer to stop is logged.
 const ITEMS_MAX = 4096; // in each list of a heartbeat
 const REASON_MAX = 200; // bytes
 const NAME_MAX = 50;
+const WARM_TIMEOUT_MS = 600_000;
+const WARM_LIMIT = 4;
+const WARM_LIMIT_MAX = 1024;
+const LAST_CLEANUP_MS = 10_000; // for the cancelled warm-ups of a worker that has left
+const LOAD_INTERVAL_MS = 10_000;
+const LOAD_ITEMS_MAX = 1000; // per request
+const LOAD_NUMBERS_MAX = 16;
+const LOAD_VALUE_MAX = 1e19;
 const REPEATED_SIGNAL_MS = 1000; // A wrapper such as npm forwards a Ctrl-C that the process has also received itself.
 const SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP"];
 
@@ -1075,6 +1127,7 @@ function now() {
  * @property {number} number
  * @property {number} count The topic's number of shards. When it grows, every shard is started again.
  * @property {number} token Send this fencing token with every write. Each new owner has a higher one.
+ * @property {Readonly<Record<string, string>>} labels Those that the topic had when this call began.
  * @property {(key: string | Uint8Array) => boolean} owns Whether the key belongs to this shard, under `count`.
  * @property {() => boolean} isActive Whether the work may go on. It reads the clock, so unlike `signal.aborted`, it
  *   is accurate even just after the event loop was blocked or the process was frozen.
@@ -1084,7 +1137,27 @@ function now() {
  *   if given, in place of the worker's.
  */
 
-/** @typedef {(shard: Shard, signal: AbortSignal) => Promise<unknown>} Work */
+/**
+ * A shard that is warming up. It has neither a token nor a lease, because another worker may still run it.
+ * @typedef {Pick<Shard, "topic" | "number" | "count" | "labels" | "owns">} WarmingShard
+ */
+
+/**
+ * @template [State=any]
+ * @typedef {(shard: Shard, signal: AbortSignal, warmed: State) => Promise<unknown>} Work
+ */
+
+/**
+ * @template State
+ * @typedef {(shard: WarmingShard, signal: AbortSignal) => State | Promise<State>} Warm
+ */
+
+/**
+ * @template State
+ * @typedef {(shard: WarmingShard, warmed: State) => unknown} Discard
+ */
+
+/** @typedef {(shard: Shard) => Record<string, number> | Promise<Record<string, number>>} Load */
 /** @typedef {(message: string, error?: unknown) => void} Log */
 
 /**
@@ -1094,22 +1167,36 @@ function now() {
  * @property {number} partition
  * @property {number} count
  * @property {number} token
+ * @property {Record<string, string>} labels Those of its topic, from `topic_labels`.
  * @property {boolean} release
  * @property {boolean} write_without_lease
  * @property {string} [state]
+ * @property {boolean} [warming]
  * @property {number} [port]
  */
 
 /**
- * @typedef {object} Lease Two moments on the clock of `now`.
+ * @typedef {object} Offer A shard that is to move here, as `warmups` lists it.
+ * @property {string} topic
+ * @property {string} topic_id
+ * @property {number} partition
+ * @property {number} count
+ * @property {Record<string, string>} labels
+ * @property {number} move_id
+ * @property {boolean} warm
+ */
+
+/**
+ * @typedef {object} Lease Three moments on the clock of `now`.
  * @property {number} stopAt The work must begin to stop.
+ * @property {number} exitAt Work that has not returned ends the process.
  * @property {number} endsAt The work must have ended.
  */
 
 /** @type {Lease} */
-const NO_LEASE = { stopAt: -Infinity, endsAt: -Infinity };
+const NO_LEASE = { stopAt: -Infinity, exitAt: -Infinity, endsAt: -Infinity };
 /** @type {Lease} */
-const ENDLESS_LEASE = { stopAt: Infinity, endsAt: Infinity };
+const ENDLESS_LEASE = { stopAt: Infinity, exitAt: Infinity, endsAt: Infinity };
 
 /**
  * Returns why work that was started for `started` must stop, or undefined if it may go on.
@@ -1127,13 +1214,186 @@ function whyStop(started, listed) {
 }
 
 /**
- * Returns one line that fits into a heartbeat.
+ * Returns one line of at most that many bytes.
+ * @param {string} text
+ */
+function shorten(text, size = REASON_MAX) {
+  const bytes = Buffer.from(text.replace(/\s+/g, " ").trim()).subarray(0, size);
+  return new TextDecoder().decode(bytes, { stream: true }); // This omits a character that was cut in two.
+}
+
+/** @param {unknown} error */
+function describeError(error) {
+  if (!(error instanceof Error)) return inspect(error);
+  return error.message ? `${error.name}: ${error.message}` : error.name;
+}
+
+/**
+ * Returns the error with its innermost reason, in one line that fits into a heartbeat.
  * @param {unknown} error
  */
 function describeFailure(error) {
-  const text = error instanceof Error ? `${error.name}: ${error.message}` : inspect(error);
-  const bytes = Buffer.from(text.replace(/\s+/g, " ").trim()).subarray(0, REASON_MAX);
-  return new TextDecoder().decode(bytes, { stream: true }); // This omits a character that was cut in two.
+  const innermost = findInnermost(error);
+  const outer = shorten(describeError(error));
+  if (innermost === error || outer.includes(messageOf(innermost))) return outer;
+  return shorten(`${shorten(outer, REASON_MAX / 3)}; caused by ${describeError(innermost)}`);
+}
+
+/**
+ * The program of the thread that ends the process. It is text, so that a bundler leaves it alone.
+ *
+ * It calls _exit, because process.exit() would end only the thread, and a container's first process ignores its own
+ * SIGKILL. As in `now`, the date and the uptime together reveal a suspension.
+ */
+const DEADLINE_THREAD = `
+const { parentPort, receiveMessageOnPort } = require("node:worker_threads");
+const { uptime } = require("node:os");
+const { write } = require("node:fs");
+
+let exit = () => process.kill(process.pid, "SIGKILL");
+try {
+  const { functions } = require("node:ffi").dlopen(null, { _exit: { arguments: ["i32"], return: "void" } });
+  exit = () => functions._exit(1);
+} catch (error) {
+  if (process.pid === 1) parentPort.postMessage(error.message);
+}
+
+let deadline = null;
+const timer = setInterval(() => {
+  for (let item; (item = receiveMessageOnPort(parentPort)); ) deadline = item.message;
+  if (!deadline) return;
+  const hasPassed = Number(process.hrtime.bigint()) / 1e6 >= deadline.monotonicMs;
+  if (!hasPassed && (Date.now() < deadline.dateMs || uptime() * 1000 < deadline.uptimeMs)) return;
+  clearInterval(timer);
+  write(2, "veena: " + deadline.name + ": the work has not returned, and its lease is ending; exiting\\n", exit);
+  setTimeout(exit, 40); // Standard error may be what the work hangs on.
+}, 50);
+`;
+
+/** Ends the process before a shard can start elsewhere while its work still runs here, even if that blocks the loop. */
+class Deadline {
+  /** The earliest moment at which a shard's work ends the process. */
+  at = Infinity;
+  /** That shard. */
+  name = "";
+  /** @type {threads.Worker | undefined} */
+  #thread;
+
+  /** @param {Log} log */
+  async open(log) {
+    // The program's options and preloaded modules do not apply to the thread.
+    this.#thread = new threads.Worker(DEADLINE_THREAD, { eval: true, execArgv: ["--no-warnings"], env: {} });
+    this.#thread.on("message", (problem) => log(`without an init process, work can outlive its lease: ${problem}`));
+    await once(this.#thread, "online");
+  }
+
+  async close() {
+    await this.#thread?.terminate();
+  }
+
+  /**
+   * @param {number} at
+   * @param {string} name
+   */
+  set(at, name) {
+    if (at === this.at && name === this.name) return;
+    this.at = at;
+    this.name = name;
+    const leftMs = at - now();
+    this.#thread?.postMessage(at === Infinity ? null : {
+      name,
+      monotonicMs: Number(process.hrtime.bigint()) / 1e6 + leftMs,
+      dateMs: Date.now() + leftMs,
+      uptimeMs: os.uptime() * 1000 + leftMs,
+    });
+  }
+}
+
+/**
+ * @typedef {object} Warmer
+ * @property {Warm<any>} warm
+ * @property {Discard<any>} [discard]
+ * @property {number} timeoutMs
+ */
+
+/** One call of the warm-up function. */
+class Warmup {
+  #controller = createSharedController();
+  signal = this.#controller.signal;
+  /** @type {PromiseWithResolvers<boolean>} */
+  #isTaken = Promise.withResolvers();
+  isReady = false;
+  /** That of a move's warm-up, which is kept for its report. */
+  failure = "";
+  /** @type {unknown} */
+  result;
+  /** Whether the functions of this and every earlier warm-up have returned. */
+  hasEnded = false;
+  /** Resolves at that moment. */
+  ended = Promise.resolve();
+
+  /**
+   * @param {Grant | Offer} item As the last response listed it.
+   * @param {number} dueAt
+   */
+  constructor(item, dueAt) {
+    this.item = item;
+    this.dueAt = dueAt;
+  }
+
+  /** The move that it is for. It is undefined once the worker owns the shard. */
+  get offer() {
+    return "token" in this.item ? undefined : this.item;
+  }
+
+  /**
+   * Returns whether it serves this move, or the start of this owned shard.
+   * @param {Grant | Offer} item
+   */
+  fits(item) {
+    if (item.topic_id !== this.item.topic_id || item.count !== this.item.count) return false;
+    if (!isDeepStrictEqual(item.labels, this.item.labels)) return false;
+    return "token" in item ? !this.failure : item.move_id === this.offer?.move_id;
+  }
+
+  /**
+   * Calls the function, and keeps its result until `take` or `cancel` decides who gets it. It rejects only if the
+   * cleanup fails.
+   * @param {Warmer} warmer
+   * @param {Promise<void> | undefined} previous
+   * @param {(outcome: PromiseSettledResult<unknown>) => void} onReturn It is not called after a cancellation.
+   */
+  async call({ warm, discard }, previous, onReturn) {
+    const { topic, partition: number, count, labels } = this.item;
+    /** @type {WarmingShard} */
+    const shard = Object.freeze({ topic, number, count, labels: Object.freeze({ ...labels }),
+      owns: (key) => shardOf(key, count) === number });
+    try {
+      await previous; // Its cleanup could otherwise remove what this one loads.
+      if (this.signal.aborted) return;
+      const [outcome] = await Promise.allSettled([Promise.try(warm, shard, this.signal)]);
+      if (!this.signal.aborted) onReturn(outcome);
+      if (outcome.status === "fulfilled" && !await this.#isTaken.promise) await discard?.(shard, outcome.value);
+    } finally {
+      this.result = undefined;
+      this.hasEnded = true;
+    }
+  }
+
+  /** Returns the result for a call of the work function. The signal never aborts after that. */
+  take() {
+    this.#isTaken.resolve(true);
+    return this.result;
+  }
+
+  /**
+   * Has the result discarded whenever it arrives.
+   * @param {string} reason
+   */
+  cancel(reason) {
+    this.#isTaken.resolve(false);
+    this.#controller.abort(Object.assign(new Error(reason), { name: "AbortError" }));
+  }
 }
 
 /** One call of the work function. */
@@ -1141,6 +1401,8 @@ class Run {
   #controller = createSharedController();
   signal = this.#controller.signal;
   warnAt = Infinity;
+  /** @type {Shard | undefined} */
+  shard;
 
   /**
    * @param {Grant} grant
@@ -1178,6 +1440,12 @@ class Run {
 class Slot {
   /** @type {Grant | undefined} */
   grant; // as the last response listed it
+  /** @type {Offer | undefined} */
+  offer;
+  /** @type {Warmup | undefined} */
+  warmup; // for the offer, or for the next run
+  /** @type {Warmup | undefined} */
+  lastWarmup; // It may have been cancelled, and not have returned.
   /** @type {Run | undefined} */
   run;
   /** @type {number | undefined} */
@@ -1210,10 +1478,23 @@ class Slot {
     return this.grant !== undefined && this.grant.token === this.releasedToken;
   }
 
-  /** It is never true with a server that lists no states, because that server would reject them. */
-  hasNews() {
-    if (!this.grant?.state || this.grant.release || this.isReleased()) return false;
-    return this.grant.state !== this.state || (this.grant.port ?? 0) !== this.port;
+  isUnused() {
+    return !(this.grant || this.offer || this.run || this.warmup || this.lastWarmup?.hasEnded === false);
+  }
+
+  /** @param {boolean} acceptsWarming */
+  stateToReport(acceptsWarming) {
+    return this.state === "warming" && !acceptsWarming ? "starting" : this.state;
+  }
+
+  /**
+   * It is never true with a server that lists no states, because that server would reject them.
+   * @param {boolean} acceptsWarming
+   */
+  hasNews(acceptsWarming) {
+    if (!this.grant || this.grant.release || this.isReleased()) return false;
+    const known = this.grant.warming ? "warming" : this.grant.state;
+    return known !== this.stateToReport(acceptsWarming) || (this.grant.port ?? 0) !== this.port;
   }
 }
 
@@ -1223,19 +1504,26 @@ class Shards {
   #reportsRunning;
   #log;
   #onNews;
+  #warmer;
+  #deadline;
+  /** As the last response declared. */
+  acceptsWarming = false;
   /** @type {Map<string, Slot>} */
   #slots = new Map();
   #lease = NO_LEASE;
   #isLeaving = false;
-  #hasRun = false;
 
   /**
    * @param {Work} work
    * @param {boolean} reportsRunning
    * @param {Log} log
    * @param {() => void} onNews Asks for a heartbeat.
+   * @param {Warmer | undefined} warmer
+   * @param {Deadline | undefined} deadline
    */
-  constructor(work, reportsRunning, log, onNews) {
+  constructor(work, reportsRunning, log, onNews, warmer, deadline) {
+    this.#warmer = warmer;
+    this.#deadline = deadline;
     this.#work = work;
     this.#reportsRunning = reportsRunning;
     this.#log = log;
@@ -1243,29 +1531,41 @@ class Shards {
   }
 
   /**
-   * Applies the list of a response.
+   * Applies the lists of a response.
    * @param {Grant[]} grants
+   * @param {Offer[]} offers
    * @param {Lease} lease
    */
-  update(grants, lease) {
+  update(grants, offers, lease) {
     const time = now();
     const listed = new Map(grants.map((grant) => [`${grant.topic}/${grant.partition}`, grant]));
+    const offered = new Map(offers.map((offer) => [`${offer.topic}/${offer.partition}`, offer]));
     this.#lease = lease;
-    for (const name of listed.keys()) {
-      if (!this.#slots.has(name)) this.#slots.set(name, new Slot(name));
+    for (const name of [...listed.keys(), ...offered.keys()]) {
+      this.#slots.getOrInsertComputed(name, () => new Slot(name));
     }
     for (const [name, slot] of this.#slots) {
       const grant = listed.get(name);
       slot.relist(grant);
-      if (slot.run) {
-        const reason = whyStop(slot.run.grant, grant);
-        if (reason) slot.run.stop(reason);
-        if (grant?.token === slot.run.grant.token) slot.run.lease = this.#leaseOf(grant);
-      } else if (!grant && time > slot.retryAt + STABLE_MS) {
-        this.#slots.delete(name);
-      }
+      slot.offer = offered.get(name);
+      // Work keeps its lease while it stops, for as long as its token is listed.
+      if (slot.run && grant?.token === slot.run.grant.token) slot.run.lease = this.#leaseOf(grant);
+      if (slot.isUnused() && time > slot.retryAt + STABLE_MS) this.#slots.delete(name);
+    }
+    this.#findDeadline(); // This comes before any of the program's code, which may block.
+    for (const { run, grant } of this.#slots.values()) {
+      const reason = run && whyStop(run.grant, grant);
+      if (reason) run.stop(reason);
     }
     this.advance();
+  }
+
+  /**
+   * Lets the work under the current lease go on until that moment.
+   * @param {number} time
+   */
+  postponeStop(time) {
+    if (this.hasLease()) this.#lease.stopAt = Math.max(this.#lease.stopAt, time);
   }
 
   /** Stops the work whose lease runs out, and starts the work whose delay is over. Call it several times a second. */
@@ -1283,26 +1583,49 @@ class Shards {
       const item = { topic: slot.grant.topic, partition: slot.grant.partition, token: slot.grant.token };
       if (slot.isReleased()) { // rule 5
         released.push(slot.attempts >= ATTEMPTS ? { ...item, error: slot.failure } : item);
-      } else if (slot.hasNews()) {
-        states.push({ ...item, state: slot.state, error: slot.failure, port: slot.port });
+      } else if (slot.hasNews(this.acceptsWarming)) {
+        states.push({ ...item, state: slot.stateToReport(this.acceptsWarming), error: slot.failure, port: slot.port });
       }
     }
     return { released: released.slice(0, ITEMS_MAX), states: states.slice(0, ITEMS_MAX) };
   }
 
-  /** Starts no further work, and returns the runs that have yet to end. */
+  /** Returns `warmed` for the next heartbeat. */
+  reportWarmups() {
+    const warmed = [];
+    for (const { warmup } of this.#slots.values()) {
+      if (!warmup?.offer || warmup.offer.warm || !(warmup.isReady || warmup.failure)) continue;
+      const { topic, partition, move_id } = warmup.offer;
+      warmed.push({ topic, partition, move_id, error: warmup.failure || undefined });
+    }
+    return warmed.slice(0, ITEMS_MAX);
+  }
+
+  /** Returns the runs that have yet to end. */
+  listRuns() {
+    return [...this.#slots.values()].flatMap((slot) => slot.run ?? []);
+  }
+
+  /** Starts no further work, and cancels the warm-ups. */
   leave() {
     this.#isLeaving = true;
-    return [...this.#slots.values()].flatMap((slot) => slot.run ?? []);
+    this.advance();
+  }
+
+  /** Gives the cancelled warm-ups of a worker that has left some time to clean up. */
+  async awaitWarmups() {
+    const slots = [...this.#slots.values()];
+    const ended = new AbortController();
+    void Promise.all(slots.map((slot) => slot.lastWarmup?.ended)).then(() => ended.abort());
+    await pause(LAST_CLEANUP_MS, ended.signal);
+    for (const { name, lastWarmup } of slots) {
+      if (!lastWarmup || lastWarmup.hasEnded) continue;
+      this.#log(`${name}: its cancelled warm-up has not returned; leaving without it`);
+    }
   }
 
   hasLease() {
     return now() < this.#lease.stopAt;
-  }
-
-  /** The readiness for servers that do not decide it, as during an upgrade. */
-  seemReady() {
-    return this.#hasRun || this.#slots.size === 0;
   }
 
   /** @param {Grant} grant */
@@ -1310,11 +1633,20 @@ class Shards {
     return grant.write_without_lease ? ENDLESS_LEASE : this.#lease;
   }
 
+  #findDeadline() {
+    let first = { at: Infinity, name: "" };
+    for (const { run, name } of this.#slots.values()) {
+      if (run && run.lease.exitAt < first.at) first = { at: run.lease.exitAt, name };
+    }
+    this.#deadline?.set(first.at, first.name);
+  }
+
   /**
    * @param {Slot} slot
    * @param {number} time
    */
   #advance(slot, time) {
+    if (this.#warmer) this.#advanceWarmup(slot, this.#warmer, time);
     const { grant, run } = slot;
     if (run) { // rule 3
       run.checkLease(time);
@@ -1329,9 +1661,87 @@ class Shards {
     if (grant.release || this.#isLeaving || slot.attempts >= ATTEMPTS) {
       slot.releasedToken = grant.token;
       this.#onNews();
-    } else if (time >= slot.retryAt && now() < this.#leaseOf(grant).stopAt) { // Earlier starts may have taken long.
-      slot.run = new Run(grant, this.#leaseOf(grant));
-      void this.#call(slot, slot.run);
+      return;
+    }
+    const lease = this.#leaseOf(grant);
+    const isWarm = !this.#warmer || slot.warmup?.isReady;
+    if (isWarm && time >= slot.retryAt && now() < lease.stopAt) { // Earlier starts may have taken long.
+      const warmed = slot.warmup?.take();
+      slot.warmup = undefined;
+      slot.run = new Run(grant, lease);
+      if (this.#deadline && lease.exitAt < this.#deadline.at) this.#deadline.set(lease.exitAt, slot.name);
+      void this.#call(slot, slot.run, warmed);
+    }
+  }
+
+  /** @param {Slot} slot */
+  #findItemToWarm(slot) {
+    if (slot.run || this.#isLeaving) return undefined;
+    if (slot.grant && !slot.grant.release && !slot.isReleased() && slot.attempts < ATTEMPTS) return slot.grant;
+    return slot.offer;
+  }
+
+  /**
+   * @param {Slot} slot
+   * @param {Warmer} warmer
+   * @param {number} time
+   */
+  #advanceWarmup(slot, warmer, time) {
+    const item = this.#findItemToWarm(slot);
+    if (slot.warmup && !(item && slot.warmup.fits(item))) {
+      slot.warmup.cancel("the warm-up is no longer needed");
+      slot.warmup = undefined;
+    }
+    if (item && !slot.warmup && (item === slot.offer || time >= slot.retryAt)) this.#startWarmup(slot, warmer, item);
+    const warmup = slot.warmup;
+    if (!item || !warmup) return;
+    warmup.item = item;
+    if (warmup.isReady || warmup.failure) return;
+    if (time >= warmup.dueAt) {
+      // The function may ignore its signal, and then another attempt here could not even begin.
+      this.#failWarmup(slot, warmup, `the warm-up took longer than ${warmer.timeoutMs / 1000} s`, true);
+    } else if (!warmup.offer && slot.state === "starting") {
+      this.#setState(slot, "warming");
+    }
+  }
+
+  /**
+   * @param {Slot} slot
+   * @param {Warmer} warmer
+   * @param {Grant | Offer} item
+   */
+  #startWarmup(slot, warmer, item) {
+    const warmup = new Warmup(item, now() + warmer.timeoutMs);
+    warmup.ended = warmup.call(warmer, slot.lastWarmup?.ended, (outcome) => {
+      if (outcome.status === "rejected") {
+        this.#log(`${slot.name}: the warm-up failed`, outcome.reason);
+        this.#failWarmup(slot, warmup, shorten(`the warm-up failed: ${describeFailure(outcome.reason)}`), false);
+      } else {
+        warmup.result = outcome.value;
+        warmup.isReady = true;
+        if (warmup.offer) this.#onNews();
+      }
+      this.#advance(slot, now());
+    }).catch((error) => this.#log(`${slot.name}: cannot discard the result of its warm-up`, error));
+    slot.warmup = warmup;
+    slot.lastWarmup = warmup;
+  }
+
+  /**
+   * @param {Slot} slot
+   * @param {Warmup} warmup
+   * @param {string} failure
+   * @param {boolean} isFinal
+   */
+  #failWarmup(slot, warmup, failure, isFinal) {
+    warmup.cancel(failure);
+    if (warmup.offer) {
+      warmup.failure = failure;
+      this.#log(`${slot.name}: ${failure}; abandoning its move`);
+      this.#onNews();
+    } else {
+      slot.warmup = undefined;
+      this.#noteFailure(slot, failure, isFinal);
     }
   }
 
@@ -1347,6 +1757,7 @@ class Shards {
       number,
       count,
       token,
+      labels: Object.freeze({ ...run.grant.labels }),
       owns: (key) => shardOf(key, count) === number,
       isActive: () => run.checkLease(),
       leaseLeftMs: () => Math.max(0, Math.floor(run.lease.endsAt - now())),
@@ -1354,7 +1765,6 @@ class Shards {
         if (!Number.isInteger(port) || port < 0 || port > 65535) throw new RangeError(`${port} is not a valid port`);
         if (!run.checkLease()) return;
         slot.port = port;
-        this.#hasRun = true;
         this.#setState(slot, "running");
       },
     });
@@ -1363,13 +1773,16 @@ class Shards {
   /**
    * @param {Slot} slot
    * @param {Run} run
+   * @param {unknown} warmed
    */
-  async #call(slot, run) {
+  async #call(slot, run, warmed) {
     const shard = this.#createShard(slot, run);
+    run.shard = shard;
     let failure = "the work returned while its shard was active";
     if (!this.#reportsRunning) shard.running();
+    if (slot.state === "warming") this.#setState(slot, "starting");
     try {
-      await this.#work(shard, run.signal);
+      await this.#work(shard, run.signal, warmed);
     } catch (error) {
       failure = describeFailure(error);
       if (run.checkLease()) {
@@ -1385,6 +1798,7 @@ class Shards {
     }
     run.stop("the work has ended"); // This ends whatever the work has left behind with its signal.
     slot.run = undefined;
+    if (this.#deadline?.name === slot.name) this.#findDeadline();
     this.#advance(slot, now());
   }
 
@@ -1392,10 +1806,12 @@ class Shards {
    * @param {Slot} slot
    * @param {string} failure
    */
-  #noteFailure(slot, failure) {
+  #noteFailure(slot, failure, isFinal = false) {
     const isRepeated = slot.state === "failed" || now() < slot.retryAt + STABLE_MS;
     slot.delayMs = isRepeated ? Math.min(2 * slot.delayMs, DELAY_MAX_MS) : FIRST_DELAY_MS;
     slot.attempts = isRepeated ? slot.attempts + 1 : 1;
+    // It has used its attempts under an earlier token, and the long delays would keep it from running elsewhere.
+    if (isFinal || slot.delayMs >= FIRST_DELAY_MS * 2 ** ATTEMPTS) slot.attempts = ATTEMPTS;
     slot.retryAt = now() + slot.delayMs;
     this.#setState(slot, "failed", failure);
     if (slot.attempts < ATTEMPTS) {
@@ -1412,7 +1828,7 @@ class Shards {
   #setState(slot, state, failure = "") {
     slot.state = state;
     slot.failure = failure;
-    if (slot.hasNews()) this.#onNews();
+    if (slot.hasNews(this.acceptsWarming)) this.#onNews();
   }
 }
 
@@ -1421,17 +1837,22 @@ class Shards {
  * @property {string} id
  * @property {string} secret
  * @property {number} leaseMs
- * @property {boolean} acceptsStates
  * @property {number} version
  * @property {number} announcedVersion The highest version that a poll for changes has returned.
  * @property {Grant[]} grants
+ * @property {Offer[]} offers
+ * @property {boolean} acceptsWarming
  * @property {string} [digest]
  * @property {boolean} [isReady]
  * @property {string} [unreadyReason]
  * @property {boolean} isUnanswered The last heartbeat got no response.
+ * @property {number} answeredAt When the registration or a heartbeat last got a response.
+ * @property {number} [renewed] What the last probe since then has returned.
+ * @property {number} unheardRenewals How many probes in a row have seen that number rise.
  */
 
 /**
+ * @template [State=any]
  * @typedef {object} WorkerOptions
  * @property {Client} [client] The default is `Client.fromEnv()`. Its user needs the grant `work` on the topics.
  * @property {string} [name] The start of the worker's id, by default the host name. veena remembers crashes by name.
@@ -1440,7 +1861,35 @@ class Shards {
  * @property {boolean} [reportsRunning] The work calls `shard.running()`. Without this option, a shard counts as
  *   running as soon as it is assigned, so a rollout cannot detect a bad release.
  * @property {Log} [log] The default writes to standard error.
+ * @property {Load} [load] Called every 10 seconds for each shard. It returns numbers such as `{ jobs_per_s: 12 }`,
+ *   which are reported for the shard, and their sums for the worker.
+ * @property {Warm<State>} [warm] Loads a shard's state before each start, and the work gets its result. In a planned
+ *   move, the old owner still runs the shard meanwhile, so the work must catch up. The signal aborts if no start will
+ *   use the result. A failure abandons the move, or else is a failed start.
+ * @property {Discard<State>} [discard] Cleans up a result of `warm` with which no shard starts.
+ * @property {number} [warmTimeoutMs] Limits each warm-up, by default to 10 minutes.
+ * @property {number} [warmLimit] How many moves may warm up here at once, from 1 to 1,024. The default is 4.
+ * @property {number} [handoverWaitMs] How long a worker that leaves keeps its shards running while their successors
+ *   are chosen and warm up. The default is one lease.
+ * @property {boolean} [outliveLease] Keeps the process running although work has not returned by the end of its
+ *   lease. The shard can then run in two processes, so set it only if the store checks the token of every write.
  */
+
+/**
+ * Returns a copy of a shard's numbers, or throws. veena would reject the whole report for one bad number.
+ * @param {Record<string, number>} stats
+ */
+function validateLoad(stats) {
+  const entries = Object.entries(stats);
+  if (entries.length > LOAD_NUMBERS_MAX) throw new RangeError(`a shard can report at most ${LOAD_NUMBERS_MAX} numbers`);
+  for (const [name, value] of entries) {
+    const isInRange = typeof value === "number" && value >= 0 && value <= LOAD_VALUE_MAX;
+    if (!isInRange || !/^(?!age_s$)[a-z][a-z0-9_]{0,31}$/.test(name)) {
+      throw new RangeError(`cannot report ${name}: ${value}; use a name like jobs_per_s, and a number from 0`);
+    }
+  }
+  return Object.fromEntries(entries);
+}
 
 /** @type {Log} */
 function logToStderr(message, error) {
@@ -1454,8 +1903,10 @@ function logToStderr(message, error) {
  * Work that settles before the abort has failed. It is called again after a delay, and after three failures in a row
  * the shard is offered to another worker.
  *
- * Heartbeats run on the event loop. While that is blocked, no lease is renewed and no signal aborts, and veena may give
- * the shards to other workers.
+ * Heartbeats run on the event loop, each turn of which may take up to a third of the lease. Work that has not returned
+ * when a tenth of its lease is left ends the process with status 1, even if it blocks the loop. So run the program
+ * under a supervisor.
+ * @template [State=any]
  */
 export class Worker {
   #client;
@@ -1463,6 +1914,10 @@ export class Worker {
   #reportsRunning;
   #log;
   #shards;
+  #load;
+  #warmLimit;
+  #handoverWaitMs;
+  #deadline;
   /** @type {Session | undefined} */
   #session;
   #hasStarted = false;
@@ -1473,22 +1928,42 @@ export class Worker {
   #lastErrorCode;
 
   /**
-   * @param {string | string[]} topics
-   * @param {Work} work
-   * @param {WorkerOptions} [options]
+   * @param {string | string[]} topics Names, or patterns such as "tenant.*".
+   * @param {Work<State>} work
+   * @param {WorkerOptions<State>} [options]
    */
   constructor(topics, work, options = {}) {
     if (typeof work !== "function") throw new TypeError("a worker needs a function to call for each shard");
+    const { warm, discard, warmTimeoutMs = WARM_TIMEOUT_MS, warmLimit = WARM_LIMIT, handoverWaitMs } = options;
+    for (const [name, value] of Object.entries({ warm, discard, load: options.load })) {
+      if (value !== undefined && typeof value !== "function") throw new TypeError(`${name} must be a function`);
+    }
+    if (!(typeof warmTimeoutMs === "number" && warmTimeoutMs > 0)) {
+      throw new RangeError("warmTimeoutMs must be a positive number");
+    }
+    if (!Number.isInteger(warmLimit) || warmLimit < 1 || warmLimit > WARM_LIMIT_MAX) {
+      throw new RangeError(`warmLimit must be an integer from 1 to ${WARM_LIMIT_MAX}`);
+    }
+    if (handoverWaitMs !== undefined && !(typeof handoverWaitMs === "number" && handoverWaitMs >= 0)) {
+      throw new RangeError("handoverWaitMs must be a number from 0");
+    }
     this.#client = options.client ?? Client.fromEnv();
     this.#registration = {
       topics: [topics].flat(),
+      knows_patterns: String(topics).includes("*") || undefined, // Servers of 0.8.0 reject the field.
       name: options.name || os.hostname().replace(/[^\w.-]/g, "-").slice(0, NAME_MAX),
       addr: options.addr || undefined,
       tags: options.tags,
     };
     this.#reportsRunning = options.reportsRunning ?? false;
     this.#log = options.log ?? logToStderr;
-    this.#shards = new Shards(work, this.#reportsRunning, this.#log, () => this.#heartbeatDue.abort());
+    this.#load = options.load;
+    this.#warmLimit = warm ? warmLimit : 0;
+    this.#handoverWaitMs = handoverWaitMs;
+    this.#deadline = options.outliveLease ? undefined : new Deadline();
+    const warmer = warm && { warm, discard, timeoutMs: warmTimeoutMs };
+    const onNews = () => this.#heartbeatDue.abort();
+    this.#shards = new Shards(work, this.#reportsRunning, this.#log, onNews, warmer, this.#deadline);
   }
 
   /**
@@ -1515,11 +1990,13 @@ export class Worker {
     for (const name of signals) process.on(name, stop);
     const ticker = setInterval(() => this.#shards.advance(), TICK_MS);
     try {
+      await this.#deadline?.open(this.#log);
       await this.#registerFirst();
       await this.#serve();
     } finally {
       clearInterval(ticker);
       for (const name of signals) process.off(name, stop);
+      await this.#deadline?.close();
     }
   }
 
@@ -1538,8 +2015,8 @@ export class Worker {
     const session = this.#session;
     if (this.#isLeaving()) return "it is leaving";
     if (!session || !this.#shards.hasLease()) return "it has no lease";
-    if (session.isReady ?? this.#shards.seemReady()) return undefined;
-    return session.unreadyReason ?? "none of its shards has run";
+    if (session.isReady) return undefined;
+    return session.unreadyReason ?? "it has just registered";
   }
 
   #isLeaving() {
@@ -1547,12 +2024,13 @@ export class Worker {
   }
 
   async #serve() {
-    const loops = Promise.all([this.#keepSession(), this.#pollChanges()]);
+    const loops = Promise.all([this.#keepSession(), this.#pollChanges(), this.#reportLoad()]);
     try {
       if (!this.#isLeaving()) await Promise.race([loops, once(this.#leaving.signal, "abort")]);
     } finally {
       loops.catch(() => {}); // An error of the loops is thrown below, once the work has ended.
       await this.#leave();
+      await this.#shards.awaitWarmups();
     }
     await loops;
   }
@@ -1588,11 +2066,14 @@ export class Worker {
       id: response.id,
       secret: response.session,
       leaseMs: response.lease_ms,
-      acceptsStates: response.accepts_states === true,
       version: 0,
       announcedVersion: 0,
       grants: [],
+      offers: [],
+      acceptsWarming: response.accepts_warming ?? false,
       isUnanswered: false,
+      answeredAt: now(),
+      unheardRenewals: 0,
     };
     this.#log(`registered as ${response.id}`);
   }
@@ -1623,11 +2104,41 @@ export class Worker {
         } else if (error.status === 404) { // rule 7
           this.#log(`veena has removed the worker ${session.id}; stopping its shards`);
           this.#session = undefined;
-          this.#shards.update([], NO_LEASE);
+          this.#shards.update([], [], NO_LEASE);
         } else {
           session.isUnanswered = error.status === undefined;
           await this.#backOff("send a heartbeat", error);
         }
+      }
+    }
+  }
+
+  /**
+   * Rule 1. Returns whether veena keeps renewing a lease of which the worker does not hear.
+   * @param {Session} session
+   */
+  async #probe(session) {
+    const options = { keepsLease: true, timeoutMs: session.leaseMs / 3, signal: this.#ended.signal };
+    const before = session.renewed ?? Infinity;
+    session.renewed = undefined;
+    const { renewed } = await this.#call(session, "GET", "/changes?version=1", undefined, options);
+    session.renewed = renewed;
+    session.unheardRenewals = renewed > before ? session.unheardRenewals + 1 : 0;
+    return session.unheardRenewals >= 2 && now() - session.answeredAt >= session.leaseMs;
+  }
+
+  /**
+   * Throws the 404 with which veena says that it has forgotten the worker.
+   * @param {Session} session
+   */
+  async #awaitExpiry(session) {
+    this.#log("veena gets the heartbeats, but its responses are lost; waiting for the lease to expire");
+    while (!this.#ended.signal.aborted) {
+      await pause(session.leaseMs / 20, this.#ended.signal);
+      try {
+        await this.#probe(session);
+      } catch (thrown) {
+        if (asVeenaError(thrown).status === 404) throw thrown;
       }
     }
   }
@@ -1639,33 +2150,103 @@ export class Worker {
   async #heartbeat(session) {
     const options = { keepsLease: true, timeoutMs: session.leaseMs / 3, signal: this.#ended.signal };
     if (session.isUnanswered) { // rule 1
-      await this.#call(session, "GET", "/changes?version=1", undefined, options);
+      if (await this.#probe(session)) {
+        await this.#awaitExpiry(session);
+        return;
+      }
       session.isUnanswered = false;
     }
     this.#heartbeatDue = new AbortController();
     const { released, states } = this.#shards.report();
-    const body = { version: session.version, released, leaving: this.#isLeaving(), shards_digest: session.digest };
-    if (session.acceptsStates) Object.assign(body, { reports_states: this.#reportsRunning, states });
+    const declaresWarming = this.#warmLimit > 0 && session.acceptsWarming;
+    const body = {
+      version: session.version,
+      released,
+      leaving: this.#isLeaving(),
+      shards_digest: session.digest,
+      reports_states: this.#reportsRunning || this.#warmLimit > 0,
+      states,
+      ...(declaresWarming && { warm_limit: this.#warmLimit, warmed: this.#shards.reportWarmups() }),
+    };
     session.digest = undefined; // The heartbeat after a failed one must go without it.
 
     const sentAt = now();
-    const response = await this.#call(session, "POST", "/heartbeat", body, options).catch((error) => {
-      const isRolledBack = error.code === "unknown_field" || error.code === "held_back";
-      if (isRolledBack && body.shards_digest === undefined) session.acceptsStates = false;
-      throw error;
-    });
-    if (!response.shards_unchanged) session.grants = response.shards;
+    const response = await this.#call(session, "POST", "/heartbeat", body, options);
+    session.answeredAt = now();
+    session.renewed = undefined;
+    const labels = new Map(Object.entries(response.topic_labels ?? {})); // A topic can be named "constructor".
+    if (!response.shards_unchanged) {
+      session.grants = response.shards;
+      session.offers = response.warmups ?? [];
+      for (const item of [...session.grants, ...session.offers]) item.labels = labels.get(item.topic) ?? {};
+    }
+    session.acceptsWarming = response.accepts_warming ?? false;
     session.version = response.version;
     session.digest = response.shards_digest;
     session.leaseMs = response.lease_ms;
-    session.acceptsStates = response.accepts_states === true;
     session.isReady = response.ready;
     session.unreadyReason = response.unready_reason;
     this.#lastErrorCode = undefined;
 
-    // Rule 2. The last quarter of the lease is the time that the work has to stop.
-    this.#shards.update(session.grants, { stopAt: sentAt + 0.75 * session.leaseMs, endsAt: sentAt + session.leaseMs });
-    await pause(sentAt + response.heartbeat_ms - now(), this.#heartbeatDue.signal);
+    /** @param {number} share */
+    const after = (share) => sentAt + share * session.leaseMs;
+    const lease = { stopAt: after(0.75), exitAt: after(0.9), endsAt: after(1) }; // rule 2
+    this.#shards.acceptsWarming = session.acceptsWarming;
+    this.#shards.update(session.grants, session.offers, lease);
+
+    const dueAt = sentAt + response.heartbeat_ms;
+    if (now() < dueAt) {
+      await pause(dueAt - now(), this.#heartbeatDue.signal);
+    } else {
+      await new Promise((resolve) => process.nextTick(resolve)); // The connection returns to its pool.
+    }
+    // A long turn of the loop has delayed the next heartbeat, and another may delay the reading of its response. With
+    // turns of a third of the lease, that takes a little longer than the lease normally allows.
+    if (now() > dueAt + response.heartbeat_ms) this.#shards.postponeStop(after(0.8));
+  }
+
+  async #reportLoad() {
+    const signal = this.#ended.signal;
+    let intervalMs = LOAD_INTERVAL_MS;
+    while (this.#load && !signal.aborted) {
+      await pause(intervalMs, signal);
+      const session = this.#session;
+      if (!session || signal.aborted) continue;
+      try {
+        // A function that hangs must not keep `run` from returning.
+        for (const body of await unlessAborted(this.#measureLoad(this.#load), signal) ?? []) {
+          const response = await this.#call(session, "POST", "/stats", body, { signal });
+          intervalMs = Math.max(LOAD_INTERVAL_MS, 1000 * (response.min_interval_s ?? 0));
+        }
+      } catch (thrown) {
+        await this.#backOff("report the load", asVeenaError(thrown));
+      }
+    }
+  }
+
+  /**
+   * Returns the bodies of one report. The balancer waits for the worker's sums, so they go with the last one.
+   * @param {Load} load
+   */
+  async #measureLoad(load) {
+    /** @type {Record<string, number>} */
+    const sums = Object.create(null); // A number can be named "constructor".
+    const items = [];
+    for (const { shard, grant: { topic, topic_id, partition } } of this.#shards.listRuns()) {
+      if (!shard?.isActive()) continue;
+      /** @type {Record<string, number>} */
+      let stats = {};
+      try {
+        stats = validateLoad(await load(shard));
+      } catch (error) {
+        this.#log(`${topic}/${partition}: cannot measure the load`, error);
+      }
+      items.push({ topic, topic_id, partition, stats });
+      for (const [name, value] of Object.entries(stats)) sums[name] = (sums[name] ?? 0) + value;
+    }
+    const bodies = [];
+    while (items.length > LOAD_ITEMS_MAX) bodies.push({ partitions: items.splice(0, LOAD_ITEMS_MAX) });
+    return [...bodies, { partitions: items, stats: sums }];
   }
 
   async #pollChanges() {
@@ -1692,11 +2273,12 @@ export class Worker {
     }
   }
 
-  /** The work goes on until veena has chosen its successors, but for at most one lease. */
+  /** The work goes on until veena has chosen its successors, but for at most `handoverWaitMs`. */
   async #leave() {
     this.stop();
-    const deadline = now() + (this.#session?.leaseMs ?? 0);
-    for (let runs = this.#shards.leave(); runs.length > 0; runs = this.#shards.leave()) {
+    this.#shards.leave();
+    const deadline = now() + (this.#session ? this.#handoverWaitMs ?? this.#session.leaseMs : 0);
+    for (let runs = this.#shards.listRuns(); runs.length > 0; runs = this.#shards.listRuns()) {
       if (now() >= deadline) runs.forEach((run) => run.stop("the worker is leaving"));
       await timers.setTimeout(TICK_MS);
     }

@@ -1,12 +1,13 @@
 -- Passwords, users and certificates. Their files are read again when they change, so they rotate without a restart.
 
 local config = require "config"
-local credentials = require "veena.credentials"
+local credentials = require "veena.client.credentials"
 local json = require "veena.json"
 local marks = require "marks"
 local member = require "veena.member"
 local net = require "net"
 local storage = require "veena.member.storage"
+local strings = require "veena.strings"
 local tls = require "veena.tls"
 local uv = require "luv"
 
@@ -15,6 +16,8 @@ local DENIES_CLIENT_LIST = { ["-client|list"] = true, ["-client"] = true, ["-@al
   ["-@dangerous"] = true, ["-@connection"] = true, ["-@slow"] = true }
 local GRANTS_SELECT = { ["+select"] = true, ["+@all"] = true, allcommands = true, ["+@connection"] = true,
   ["+@fast"] = true }
+-- These commands name no key, so Redis does not apply the rules on keys to them.
+local CHANGES_ALL_KEYS = { "flushall", "flushdb", "swapdb" }
 local OWN_PASSWORD = ("%016x%016x"):format(("i8i8"):unpack(uv.random(16)))
 
 ---@class redis.Access
@@ -75,7 +78,9 @@ end
 ---@param try? fun(o: table, users: table<string, redis.User>): string? returns why Redis rejects them
 function access.load_users(o, try)
   load_changed("users", { o.redis_users }, function()
-    local text, path = check(storage.read(o.redis_users), "cannot read " .. o.redis_users), o.dir .. "/users.json"
+    local bytes = check(storage.read(o.redis_users), "cannot read " .. o.redis_users)
+    local text = check(strings.decode(bytes, o.redis_users))
+    local path = o.dir .. "/users.json"
     local users = config.parse_users(o.redis_users, text)
     local known = stamps.users and summarize(access.users) or json.decode(storage.read(path) or "{}")
     check_change(o.redis_users, text, users, type(known) == "table" and known or {}, stamps.users ~= nil)
@@ -164,6 +169,32 @@ local function select_rules(rules)
   return kept
 end
 
+---@param rule string in lower case
+---@return boolean
+local function grants_all_keys(rule)
+  return rule == "allkeys" or rule == "~*" or rule:find("^%%r?wr?~%*$") ~= nil
+end
+
+-- Returns the rules that keep a user to its keys. A command that one of its rules names is left as the rules have it.
+---@param rules string[]
+---@return string[]
+local function confining_rules(rules)
+  local is_named = {}
+  for _, rule in ipairs(rules) do
+    if grants_all_keys(rule:lower()) then
+      return {}
+    end
+    is_named[rule:lower():match("^%+([^|]+)") or ""] = true
+  end
+  local denials = {}
+  for _, command in ipairs(CHANGES_ALL_KEYS) do
+    if not is_named[command] then
+      table.insert(denials, "-" .. command)
+    end
+  end
+  return denials
+end
+
 -- Lists the rules that deny a command which `set_user` grants to every user.
 ---@param user redis.User
 ---@param call fun(command: table): any sends a command to a server
@@ -204,7 +235,7 @@ function access.set_user(name, call, user)
   end
   fixed[#fixed + 1] = lists_clients and "+client|list" or nil
   fixed[#fixed + 1] = may_write(rules, call) and ("(+incr +incrby ~%s)"):format(marks.COUNTER) or nil
-  return call(set_user(name, "reset", user.passwords, rules, fixed, select_rules(rules)))
+  return call(set_user(name, "reset", user.passwords, rules, confining_rules(rules), fixed, select_rules(rules)))
 end
 
 -- A replica logs in with its own agent's password, which differs from ours during a rotation.

@@ -101,7 +101,7 @@ end
 -- Calls `take(words, line)` for each line that is no comment. A problem that it returns is raised with the place.
 local function each_line(path, text, take)
   local number = 0
-  for line in (text:gsub("^\239\187\191", "") .. "\n"):gmatch("([^\n]*)\n") do
+  for line in (text .. "\n"):gmatch("([^\n]*)\n") do
     number = number + 1
     if #line > 4096 then
       error(("%s:%d: the line is longer than 4096 bytes"):format(path, number), 0)

@@ -8,7 +8,7 @@
 -- also runs endless scripts, forces full resynchronisations, and fills a host's disk for some seconds. Add
 -- `--patience 2m` then: a script stops a shard without replicas for a minute.
 
-local files = require "veena.files"
+local files = require "veena.client.files"
 local kit = require "veena.conformance.kit"
 local uv = require "luv"
 

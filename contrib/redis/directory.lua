@@ -18,6 +18,20 @@ local node ---@type member.Node
 local ports = {} -- by member id, then by shard key
 local ports_version = 0
 
+---@param id string
+---@return boolean
+local function is_agent(id)
+  local record = node.view.members[id]
+  return record ~= nil and (record.tags or {}).driver == "redis"
+end
+
+-- Whether the member must not get the password. A removed one is not listed, but a takeover may need its data.
+---@param id string
+---@return boolean
+function directory.is_other_broker(id)
+  return node.view.members[id] ~= nil and not is_agent(id)
+end
+
 -- The ports of the servers that have loaded their data, and have all their users.
 ---@return table<string, integer>
 function directory.own_ports()
@@ -88,7 +102,8 @@ function directory.list(topic)
       end
       list[#list + 1] = { name = name, key = member.key_of(a), topic = a.topic, partition = a.partition,
         epoch = a.leader_epoch or 0, owner = directory.locate_primary(a) and a.owner_id, servers = servers,
-        agent = (node.view.members[a.owner_id] or {}).addr, replicas = a.replicas and #a.replicas or 1 }
+        agent = is_agent(a.owner_id) and node.view.members[a.owner_id].addr or nil,
+        replicas = a.replicas and #a.replicas or 1 }
     end
   end)
   return list
@@ -97,7 +112,7 @@ end
 local function poll_ports(id)
   local addr, last = (node.view.members[id] or {}).addr, nil
   local link <close> = net.client(addr, 2)
-  while addr and (node.view.members[id] or {}).addr == addr do
+  while is_agent(id) and node.view.members[id].addr == addr do
     local ok, reply = pcall(link.call, link, { "VEENA", "ports" })
     reply = ok and type(reply) == "string" and reply or "{}"
     if reply ~= last then
@@ -114,8 +129,8 @@ local primaries = {} -- "HOST PORT" as last announced, by shard name
 
 local function update(on_switch)
   -- Only Redis agents are sent the password.
-  for id, record in pairs(node.view.members) do
-    if not ports[id] and (record.tags or {}).driver == "redis" then
+  for id in pairs(node.view.members) do
+    if not ports[id] and is_agent(id) then
       ports[id] = {}
       loop.spawn(poll_ports, id)
     end

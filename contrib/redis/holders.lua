@@ -1,18 +1,16 @@
 -- The primary's list of the replicas that may have confirmed writes, `peers` in its position.
 --
--- A successor needs that list to tell a replica that has lost its disk from a new one, and under servers of 0.3.0 to
--- find one that has left the assignment. So a replica is admitted only once the primary has saved it there, and every
--- follower that veena could elect has that list.
+-- A successor needs that list to tell a replica that has lost its disk from a new one. So a replica is admitted
+-- only once the primary has saved it there, and every follower that veena could elect has that list.
 
 local replication = require "replication"
 local takeover = require "takeover"
 
 local holders = {}
 
--- Agents older than 0.4.0 do not report their list.
 local function knows(s, follower, id)
   local known = follower and follower.known
-  return follower and (not known or known.epoch == s.at.epoch and known.peers[id] ~= nil)
+  return known and known.epoch == s.at.epoch and known.peers[id] ~= nil
 end
 
 local function is_electable(p, id)
@@ -49,7 +47,7 @@ local function knows_all(s, follower)
 end
 
 -- veena may hand the shard to any in-sync replica, and the old primary then stops at once. So a follower joins only
--- when it could take over without delay, unless writes already wait for it. Agents before 0.5.0 do not report that.
+-- when it could take over without delay, unless writes already wait for it.
 -- Until then its offset is kept below the high watermark. That still shows progress, so its move is not aborted.
 local function report_joining(p, id, follower, offset)
   if follower.can_lead == false and p.lead.in_sync_count >= p.lead.min_in_sync then

@@ -48,9 +48,6 @@ local function check_primary(s, p)
   local stream = s.stream
   check(p and stream and stream.leads == p.term and p:may_write(), "the shard has no writable primary; try again")
   check(not p.assignment.move_id, "the shard is moving; try again")
-  for id, follower in pairs(s.followers) do
-    check(follower.can_shift, "upgrade the agent " .. id .. " first")
-  end
 end
 
 -- Raises if an import could not begin now. It changes nothing.

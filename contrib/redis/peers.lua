@@ -6,13 +6,13 @@ local headroom = require "headroom"
 local holders = require "holders"
 local import = require "import"
 local json = require "veena.json"
-local legacy = require "legacy"
 local loop = require "veena.member.loop"
 local replication = require "replication"
 local shard = require "shard"
 local takeover = require "takeover"
 
 local PROMOTION_S = 0.5 -- how long a follower's request waits for a takeover
+local FROM_AGENTS = { seal = true, lend = true, follow = true }
 
 local peers = {}
 
@@ -33,11 +33,7 @@ function actions.seal(s, request)
     replication.seal(s, request.epoch)
   end
   s.lent_at = loop.now()
-  local at = takeover.position(s, request.read)
-  if not request.has_marks then
-    legacy.export_position(at, s.scanned, request)
-  end
-  return at
+  return takeover.position(s, request.read)
 end
 
 -- It wants the data too. Only a primary can feed a replica, so the server becomes one, and takes no writes.
@@ -49,9 +45,8 @@ function actions.lend(s, request)
     request.pid and request.pid ~= (s.process or {}).pid then -- After a restart, it may have less than it reported.
     return nil
   elseif not s:start() then
-    return request.can_shift and { activity = s:activity() } or nil -- Agents of 0.2.0 know no other reply.
+    return { activity = s:activity() }
   end
-  legacy.check_lend(s.at, request)
   s.stream, s.lent_at = nil, loop.now()
   if s.disconnect_at then
     gate.disconnect(s) -- Their WAIT would count the new primary.
@@ -70,11 +65,9 @@ function actions.follow(s, request, p)
   if not (p and is_primary(s, p) and p.epoch == request.epoch) or
     not (p.assignment.target_id == request.id or p.lead and p.lead.followers[request.id]) then
     return nil
-  elseif stream.shift ~= 0 and not request.can_shift then
-    error("this shard was imported; upgrade the agent " .. request.id, 0)
   elseif not holders.add(p, s, request.id) then
     local ceiling = not s.at.single and { epoch = s.at.epoch, offset = s:refresh().offset + stream.shift }
-    return request.known and { is_deferred = true, ceiling = ceiling } -- Older agents know no such reply.
+    return { is_deferred = true, ceiling = ceiling }
   end
   local source, at = replication.admit(s, request), s.at
   source.epoch, source.peers, source.single, source.history = at.epoch, at.peers, at.single, at.history
@@ -123,6 +116,8 @@ function peers.serve(node, action, text)
     error("invalid VEENA request", 0)
   elseif request.to ~= node.id then
     error("this agent is " .. node.id, 0)
+  elseif FROM_AGENTS[action] and not request.has_marks then
+    error(("the agent %s is older than 0.4.0; upgrade it"):format(request.id), 0)
   end
   local s = shard.get(request.key)
   if is_untimely(s, action, request, node.partitions[request.key]) then

@@ -18,7 +18,7 @@ local RESTORE_GAP = 10000 -- An election raises the epoch by one, and a restore 
 ---@field mark redis.Mark? the last one that it is known to have received in that epoch
 ---@field short boolean? it is known to have lost data
 ---@field ceiling { epoch: integer, offset: integer }? it has acknowledged nothing after this
----@field has_marks boolean? its agent can read marks
+---@field has_marks boolean? always set; an agent of 0.3.0 or earlier does not send it, and is refused
 ---@field is_read boolean? its data has been searched for a mark
 ---@field pid integer? of the server whose data that was
 ---@field found redis.Found? the result

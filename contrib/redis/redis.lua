@@ -6,7 +6,7 @@ local access = require "access"
 local api = require "veena.member.api"
 local directory = require "directory"
 local fence = require "fence"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local gate = require "gate"
 local history = require "history"
 local listener = require "listener"
@@ -23,6 +23,7 @@ local warnings = require "warnings"
 local STUCK_S, STUCK_PRIMARY_S = 15, 60 -- A server whose commands hang or fail for this long is restarted.
 local STUCK_STOPPING_S = 240 -- A server responds to nothing while it saves its data. The systemd unit allows 300.
 local HANDOVER_S = 5 -- how long a stopping agent waits for its successors
+local IS_ON = { ["1"] = true, on = true, ["true"] = true } -- as a server reads the same variable
 
 local agent ---@type member.Node
 
@@ -63,6 +64,25 @@ local function configure_address(o)
 end
 
 ---@param o table
+---@return boolean
+local function has_shards(o)
+  local dir = o.dir and o.dir .. "/shards"
+  return dir ~= nil and uv.fs_stat(dir) ~= nil and storage.list(dir)[1] ~= nil
+end
+
+-- An agent with shards keeps starting, because a fleet can switch to TLS only with an outage.
+---@param o table
+local function check_plain_logins(o)
+  if o.redis_tls_cert or net.is_loopback(o.bind) or IS_ON[os.getenv("VEENA_ALLOW_PLAIN_LOGINS")] then
+    return
+  end
+  check(has_shards(o), "--addr is not a loopback address, so passwords would cross the network in clear; pass " ..
+    "--redis-tls-cert, --redis-tls-key and --redis-tls-ca with the files of `veena init DIR --redis ID=HOST`, " ..
+    "or set VEENA_ALLOW_PLAIN_LOGINS=1 if you trust the network")
+  o.warns_of_plain_logins = true
+end
+
+---@param o table
 function driver.configure(o)
   shard.options, o.redis_server = o, o.redis_server or "redis-server"
   configure_address(o)
@@ -73,6 +93,7 @@ function driver.configure(o)
   check(o.redis_password_file or not o.redis_users, "--redis-users needs --redis-password-file")
   check(o.redis_password_file or net.is_loopback(o.bind),
     "--addr is not a loopback address, so --redis-password-file is required")
+  check_plain_logins(o)
   -- Redis works in the shard's directory. Links are kept, since certificates are often renewed by replacing one.
   for _, name in ipairs{ "redis_config", "redis_tls_cert", "redis_tls_key", "redis_tls_ca" } do
     if o[name] then

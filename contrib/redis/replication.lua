@@ -2,9 +2,9 @@
 
 local access = require "access"
 local audit = require "audit"
+local directory = require "directory"
 local gate = require "gate"
 local json = require "veena.json"
-local legacy = require "legacy"
 local loop = require "veena.member.loop"
 local marks = require "marks"
 local net = require "net"
@@ -138,11 +138,8 @@ function replication.admit(s, request)
   if not s.followers[request.id] or request.is_cut_off then
     s:call(access.replica_command(follower.user))
   end
-  if not request.has_marks and (follower.registration ~= request.registration or request.is_restarted) then
-    legacy.enforce_errors(request.addr)
-  end
   s.followers[request.id], follower.addr, follower.registration = follower, request.addr, request.registration
-  follower.can_shift, follower.has_asked, follower.known = request.can_shift, true, request.known
+  follower.has_asked, follower.known = true, request.known
   follower.can_lead = request.can_lead
   follower.cut_off_at = request.is_cut_off and loop.now() or nil
   for id in pairs(request.known and request.known.peers or {}) do
@@ -194,12 +191,15 @@ end
 ---@param request table
 ---@return table? reply nil: not ready
 function replication.ask(s, addr, action, request)
+  if directory.is_other_broker(request.to) then
+    error(request.to .. " is not a Redis agent", 0)
+  end
   if not s.links[addr] then
     s.links[addr] = net.client(addr, PEER_TIMEOUT_S)
     s.links[addr].on_end = function() return s.wake and s.wake() end
   end
   request.key, request.id, request.addr = s.key, shard.options.id, ("%s:%s"):format(shard.options.host, s.port)
-  request.can_shift, request.has_marks = true, true
+  request.can_shift, request.has_marks = true, true -- Agents of 0.8.0 read both.
   local text = s.links[addr]:call{ "VEENA", action, json.encode(request) }
   local reply = type(text) == "string" and json.decode(text)
   return text and (type(reply) == "table" and reply or error(addr .. ": invalid reply", 0)) or nil

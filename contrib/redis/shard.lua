@@ -8,7 +8,6 @@ local access = require "access"
 local aof = require "aof"
 local config = require "config"
 local json = require "veena.json"
-local legacy = require "legacy"
 local loop = require "veena.member.loop"
 local marks = require "marks"
 local member = require "veena.member"
@@ -92,7 +91,7 @@ local function position_from(saved)
     at[name] = saved[name]
   end
   at.epoch, at.led, at.offset, at.peers = at.epoch or 0, at.led or 0, at.offset or 0, at.peers or {}
-  at.mark = (saved.mark or {}).epoch == at.epoch and saved.mark or nil -- An older agent leaves the field as it was.
+  at.mark = (saved.mark or {}).epoch == at.epoch and saved.mark or nil -- An agent without marks left it outdated.
   return at
 end
 
@@ -127,13 +126,18 @@ function Shard:stored_position()
   return first_copy.old_base == aof_base_of(self) and position_from{} or first_copy.at or self.at
 end
 
+-- Releases 0.2.0 and 0.3.0 wrote no marks. Their checkpoints have the size of the AOF instead.
+local function is_aof_short(saved, files)
+  return saved.aof and files and files.base == saved.aof.base and files.size < saved.aof.size or nil
+end
+
 -- Takes the position from the disk.
 function Shard:reset()
   local saved, files = shard.read_saved(self.key), aof.measure(self.dir)
   self.saved = uv.fs_stat(self.dir .. "/appendonlydir") and saved or { port = saved.port }
   self.port, self.at = saved.port, position_from(self.saved)
   self.scanned = nil
-  self.at.short = self.at.short or legacy.is_short(self.saved, files)
+  self.at.short = self.at.short or is_aof_short(self.saved, files)
   if self.at.joined and not files then
     self.at = position_from{ joined = self.at.joined, short = true }
   elseif self.saved.stopped and shard.was_stopped_cleanly and not self.at.short and

@@ -2,15 +2,15 @@
 
 package.path = (debug.getinfo(1, "S").source:match("^@(.*/)") or "./") .. "?.lua;" .. package.path
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local access = require "access"
 local config = require "config"
-local credentials = require "veena.credentials"
+local credentials = require "veena.client.credentials"
 local json = require "veena.json"
 local loader = require "loader"
 local loop = require "veena.member.loop"
 local net = require "net"
-local options = require "veena.options"
+local options = require "veena.shell.options"
 local resp = require "resp"
 local storage = require "veena.member.storage"
 local term = require "veena.term"
@@ -56,7 +56,18 @@ local function check(value, problem)
   return value or error(problem, 0)
 end
 
+-- An agent with TLS would close the connection only after the password had crossed the network in clear.
+local function check_plain_agent()
+  local agent <close> = net.client(o.agent, TIMEOUT_S)
+  agent.login = {}
+  local ok, problem = pcall(agent.call, agent, { "PING" })
+  check(ok or tostring(problem):find("NOAUTH"), tostring(problem) .. "; if the agent uses TLS, pass --redis-tls-ca")
+end
+
 local function list_shards(topic)
+  if not net.tls then
+    check_plain_agent()
+  end
   local agent <close> = net.client(o.agent, TIMEOUT_S)
   local list = json.decode(agent:call{ "VEENA", "shards", topic })
   table.sort(list, function(a, b) return a.topic < b.topic or a.topic == b.topic and a.partition < b.partition end)
@@ -202,13 +213,10 @@ local function check_import(name, source)
     local agent <close> = net.client(shard.agent, TIMEOUT_S)
     local ok, reply = pcall(agent.call, agent, { "VEENA", "check_import", json.encode{ key = shard.key, id = "import",
       to = shard.owner, epoch = shard.epoch, source = source, replace = o.replace } })
-    if ok then
-      target = json.decode(reply)
-    else
-      -- Agents before 0.5.0 do not know this request.
-      check(reply:find("invalid VEENA request"), ("%s: %s"):format(name, reply:match(": ERR (.*)") or reply))
-      target = { databases = 1024 }
+    if not ok then
+      error(("%s: %s"):format(name, reply:match(": ERR (.*)") or reply), 0)
     end
+    target = json.decode(reply)
   end)
   return target
 end

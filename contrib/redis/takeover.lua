@@ -85,19 +85,27 @@ local function choose(p, replicas, round)
   return round.best
 end
 
--- A member without a record may also have joined after the backup that veena was restored from. Servers of 0.3.0 do
--- not tell the two apart.
+-- A member without a record may also have joined after the backup that veena was restored from.
 local function is_removed(id)
   local _, code, _, refusal = api.request("look up a member", "GET", "/v1/cluster/members/" .. id,
     { expected = "member_not_found" })
-  return code == "member_not_found" and (refusal or {}).removed ~= false
+  return code == "member_not_found" and assert(refusal).removed
+end
+
+-- The position of an agent without marks means something else, so it counts as a failure of that agent.
+local function request_seal(s, addr, request)
+  local at = replication.ask(s, addr, "seal", request)
+  if at and not at.has_marks then
+    error("the agent is older than 0.4.0; upgrade it", 0)
+  end
+  return at
 end
 
 local function seal_peer(p, s, round, id)
   local peer = round.asked[id]
-  local ok, reply = pcall(replication.ask, s, peer.addr, "seal", { epoch = round.epoch, to = id, read = round.reads })
+  local ok, reply = pcall(request_seal, s, peer.addr, { epoch = round.epoch, to = id, read = round.reads })
   if ok and reply and is_position(reply) then
-    round.positions[id], reply.is_read = reply, reply.is_read or not reply.has_marks -- Older agents read none.
+    round.positions[id] = reply
   else
     peer.is_removed = not p.node.view.members[id] and is_removed(id)
     peer.problem = not ok and reply or "in a newer epoch"
@@ -115,8 +123,7 @@ function takeover.receive_last_writes(p, s)
   if not (heard and s.stream and p.assignment.replicas and loop.now() < heard.at + HEARD_S) then
     return
   end
-  local ok, at = pcall(replication.ask, s, takeover.addr_of(p, heard.id) or "", "seal",
-    { epoch = p.epoch, to = heard.id })
+  local ok, at = pcall(request_seal, s, takeover.addr_of(p, heard.id) or "", { epoch = p.epoch, to = heard.id })
   while ok and at and is_position(at) and s:refresh().master_link_status == "up" and s.at.offset < at.offset and
     loop.now() < deadline do
     loop.sleep(POLL_S)
@@ -203,8 +210,7 @@ local function find_best(p, s)
     problems[id] = problem
     activity = activity .. (at.loading or "")
     causes[#causes + 1] = id .. ": " .. (problem or at.skips and "corrupt AOF or changed settings" or
-      at.damaged and "corrupt AOF" or at.down and "Redis does not start" or at.has_marks and "position unknown" or
-      "upgrade this agent")
+      at.damaged and "corrupt AOF" or at.down and "Redis does not start" or "position unknown")
   end
   p.state.peer_activity, p.state.problems = activity, problems
   p:wake(RETRY_S)

@@ -4,6 +4,9 @@
 local member = require "veena.member"
 local shard = require "shard"
 
+local PLAIN_LOGINS = "Redis passwords cross the network in clear; enable TLS on all agents, " ..
+  "or set VEENA_ALLOW_PLAIN_LOGINS=1 if you trust the network"
+
 local warnings = {}
 
 local previous_info = {} ---@type table<redis.Process, table> each server's INFO at the last call
@@ -47,43 +50,6 @@ local function add_conditions(texts, name, s)
   end
 end
 
--- Unless a pool or a goal separates them, veena places a topic on Redis agents and other brokers alike. Those cannot
--- copy from one another, and the topic's clients can use only one kind.
----@param texts string[]
----@param node member.Node
-local function add_mixed_topics(texts, node)
-  local is_foreign = {}
-  for id, record in pairs(node.view.members) do
-    if record.kind == "broker" and (record.tags or {}).driver ~= "redis" then
-      is_foreign[id] = true
-    end
-  end
-  if not next(is_foreign) then
-    return
-  end
-  local is_here, is_elsewhere = {}, {}
-  local function note(topic, id)
-    if id == node.id then
-      is_here[topic] = true
-    elseif is_foreign[id] then
-      is_elsewhere[topic] = true
-    end
-  end
-  for _, a in pairs(node.view.assignments) do
-    note(a.topic, a.owner_id)
-    note(a.topic, a.target_id)
-    for _, replica in ipairs(a.replicas or {}) do
-      note(a.topic, replica.id)
-    end
-  end
-  for topic in pairs(is_here) do
-    if is_elsewhere[topic] then
-      table.insert(texts, topic .. " is on both Redis agents and other brokers; " ..
-        "label every Redis topic driver=redis, and then set pool_tag")
-    end
-  end
-end
-
 -- Logs each new condition, and returns the warning for a load report.
 ---@param node member.Node
 ---@return string?
@@ -98,8 +64,10 @@ function warnings.collect(node)
       infos[s.process] = previous_info[s.process] -- Otherwise old rejections would count again after a handover.
     end
   end
-  add_mixed_topics(texts, node)
   table.sort(texts)
+  if shard.options.warns_of_plain_logins then
+    table.insert(texts, PLAIN_LOGINS) -- It comes last, because it lasts and would hide the others.
+  end
   for _, text in ipairs(texts) do
     is_current[text] = true
     if not previous_texts[text] then

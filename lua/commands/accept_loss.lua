@@ -3,7 +3,10 @@
 local changes = require "veena.commands.dry_run"
 local http = require "veena.http"
 local json = require "veena.json"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
+
+kinds.declare("accepted_loss", { fields = "topic partitions dry_run" })
 
 ---@param c table
 ---@param call table
@@ -38,6 +41,7 @@ end
 return {
   name = "topics accept-loss",
   args = { "TOPIC[/P]" },
+  returns = "accepted_loss",
   options = { changes.DRY_RUN },
   about = "Accept that a partition has lost records",
   example = "veena topics accept-loss orders/3",

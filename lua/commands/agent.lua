@@ -1,7 +1,8 @@
 -- `veena agent`: run a driver under veena.member.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
+local files = require "veena.client.files"
 
 ---@param file string
 ---@return member.Driver
@@ -9,7 +10,9 @@ local function load_driver(file, ...)
   package.path = (file:match("^(.*/)") or "./") .. "?.lua;" .. package.path
   local chunk, problem = loadfile(file, "t")
   local driver = chunk and chunk(...)
-  if type(driver) ~= "table" then
+  if not chunk and not files.exists(file) then
+    client.fail(EXIT.FAILED, problem) -- It may be on a late mount, and the unit does not restart after a usage error.
+  elseif type(driver) ~= "table" then
     client.fail(EXIT.USAGE, problem or file .. " must return a table of callbacks; see docs/brokers/driver.md")
   end
   return driver --[[@as member.Driver]]
@@ -28,7 +31,7 @@ end
 
 ---@param file string?
 local function print_options(file)
-  local help = require "veena.help" -- Not at the top: help requires the commands.
+  local help = require "veena.shell.help" -- Not at the top: help requires the commands.
   print("\nOptions of every driver:")
   help.print_options(require("veena.member").OPTIONS)
   if not file or file:find("^%-") then
@@ -55,7 +58,7 @@ return {
     local _, problem = pcall(run, global, table.unpack(words))
     local failure = type(problem) == "table" and problem or { message = problem }
     io.stderr:write("veena: agent: ", tostring(failure.message), "\n")
-    require("veena.manual").point_from(tostring(failure.message))
+    require("veena.shell.manual").point_from(tostring(failure.message))
     return failure.exit or EXIT.FAILED
   end,
 }

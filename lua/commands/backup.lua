@@ -1,14 +1,14 @@
 -- Backup, restore and recovery: the state of a cluster in one file, and new clusters from what there is.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local json = require "veena.json"
 local offline = require "veena.offline"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local progress = require "veena.progress"
-local staleness = require "veena.staleness"
+local staleness = require "veena.client.staleness"
 local term = require "veena.term"
 
 local BARRIER_FOR_S = 15 -- an election takes one or two

@@ -1,8 +1,9 @@
 -- `veena ship`: copy a backup to another machine over TLS, as the Helm chart does for a restore.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local output = require "veena.output"
+local http = require "veena.http"
+local output = require "veena.text.output"
 
 local TLS_DIR = { name = "tls-dir", kind = "text", value = "DIR", help = "Directory of ca.crt, tls.crt and tls.key" }
 
@@ -22,7 +23,7 @@ local function run(call, name, ...)
   elseif not pcall(require, "luv") then
     client.fail(EXIT.FAILED, "ship needs the Lua module luv; install the package lua-luv")
   end
-  local transfer = require "veena.file_transfer"
+  local transfer = require "veena.client.file_transfer"
   local ok, result = pcall(transfer.load_certificates, directory)
   if ok then
     ok, result = pcall(transfer[name], result, call.args[1], ...)
@@ -38,8 +39,8 @@ end
 
 -- The first server of VEENA_URL is the one that the chart restores.
 local function find_first_server()
-  local authority = (os.getenv("VEENA_URL") or ""):match("^%a+://([^/,]+)")
-  return authority and (authority:match("^%[(.*)%]") or authority:match("^[^:]+"))
+  local url = http.parse_url((os.getenv("VEENA_URL") or ""):match("^[^,]*"))
+  return url and url.host and (url.host:gsub("^%[(.*)%]$", "%1"))
 end
 
 ---@param verb fun(definition: table)

@@ -1,14 +1,17 @@
 -- The verbs about children and schemas.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
+local cells = require "veena.records.cells"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local desired = require "veena.commands.desired_state"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local http = require "veena.http"
 local json = require "veena.json"
-local json_errors = require "veena.json_errors"
-local output = require "veena.output"
+local json_errors = require "veena.text.json_errors"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
+local strings = require "veena.strings"
 
 local fanout = {}
 
@@ -25,14 +28,15 @@ local SIZE_RULES = {
 -- Text of a document given as `@FILE`, `-` (standard input) or itself. Checked, and sent as it is written: numbers keep
 -- their spelling. `what` is what it is called in an error.
 function fanout.read_document(given, what)
-  local text = given
+  local text
   local rule = SIZE_RULES[what] or SIZE_RULES.schema
   what = (what or "schema") .. ": "
   if given == "-" or given:sub(1, 1) == "@" then
     local content, why = files.read_limited(given:match("^@?(.*)"), DOCUMENT_BYTES_MAX, rule)
     text = content or client.fail(EXIT.USAGE, what .. why)
+  else
+    text = strings.decode(given, "the argument") or given -- It may be "$(cat FILE)".
   end
-  text = text:gsub("^\xef\xbb\xbf", "")
   local value, problem = json.decode(text)
   if value == nil then
     local hint = text == given and not given:find("^%s*[{[]") and "; to read a file, use @" .. given or ""
@@ -85,15 +89,17 @@ end
 
 -- ---- children ----
 
+local CHILD = kinds.columns("child", {
+  cells.renamed("child", "name"),
+  cells.renamed("delay", "delay_ms", function(ms) return ms > 0 and output.duration_ms(ms) or nil end),
+  { name = "lag", read = function(child) return child.lag_complete and child.lag_messages or nil end },
+  { name = "remote" },
+})
+
 local function list_children(c, call)
   local body, answer = c:call("GET", topic_path(call.args[1], "children"))
   output.answer(call, body, answer, function()
-    local rows = {}
-    for i, child in ipairs(body.children) do
-      rows[i] = { child.name, child.delay_ms > 0 and output.duration_ms(child.delay_ms) or nil,
-        child.lag_complete and child.lag_messages or nil, child.remote }
-    end
-    output.table({ "CHILD", "DELAY", "LAG", "REMOTE" }, rows)
+    output.table(cells.table(CHILD, body.children))
   end)
 end
 
@@ -179,11 +185,19 @@ local function put_schema(c, call)
   end)
 end
 
+local RETURNS = {
+  ["children list"] = "child_list",
+  ["children attach"] = "attach_dry_run|topic|topic_detail|child",
+  ["children detach"] = "dry_run",
+  ["schemas list"] = "schema_list",
+  ["schemas put"] = "topic",
+}
+
 function fanout.add(verb)
   local function add(name, args, about, example, run, options, already)
     verb{
       name = name, args = args, options = options, about = about, example = example, run = run, already = already,
-      names = name:find(" list$") and "many" or false,
+      names = name:find(" list$") and "many" or false, returns = RETURNS[name],
     }
   end
   add("children list", { "PARENT" }, "List a topic's fan-out children", "veena children list orders", list_children)

@@ -1,57 +1,14 @@
 -- What a terminal shows of a member, a partition and a topic. The tables print these columns, and the REPL offers each
 -- as a field of the same name, so that the two cannot differ.
 
-local conditions = require "veena.conditions"
+local cells = require "veena.records.cells"
 local fanout = require "veena.commands.children_and_schemas"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
 
 local columns = {}
 
----@class veena.Column
----@field name string in lower case, with underscores
----@field read? fun(record: table): any by default the record's field of that name
----@field show? fun(value: any, record: table): any the cell for a value that is not nil; by default the value
-
----@param column veena.Column
----@param record table
----@return any
-local function read(column, record)
-  if column.read then
-    return column.read(record)
-  end
-  return record[column.name]
-end
-
----@param column veena.Column
----@param record table
----@return any cell nil if there is nothing to show
-function columns.show(column, record)
-  local value = read(column, record)
-  if value ~= nil and column.show then
-    return column.show(value, record)
-  end
-  return value
-end
-
--- For each list of columns, their `read` functions by name. A loop over many records reads absent fields all the time.
----@type table<veena.Column[], table<string, function>>
-local readers = {}
-
----Returns the value of a column that the record has no field for, or nil.
----@param list veena.Column[]
----@param record table
----@param name any
----@return any
-function columns.derive(list, record, name)
-  local reader = readers[list][name]
-  return reader and reader(record)
-end
-
----Returns a column that shows a field of the API under another name.
----@type fun(name: string, field: string, show: function?): veena.Column
-local function renamed(name, field, show)
-  return { name = name, read = function(record) return rawget(record, field) end, show = show }
-end
+local renamed = cells.renamed
 
 ---Returns a `read` that has a value only for the records that pass the test.
 ---@type fun(test: function, field: string, default: any): function
@@ -98,12 +55,12 @@ local function show_member_state(state, m)
   return table.concat(words, ", ")
 end
 
----@type veena.Column[]
+---@type records.Column[]
 columns.MEMBER = {
   { name = "id" },
   { name = "kind" },
   { name = "site" },
-  { name = "state", read = function(m) return conditions.of_member(m).state end, show = show_member_state },
+  { name = "state", read = function(m) return m.condition and m.condition.state end, show = show_member_state },
   { name = "leaders", read = only_if(holds_data, "owned_partitions") },
   { name = "replicas", read = only_if(holds_data, "replicas") },
   { name = "shards", read = only_if(is_worker, "owned_partitions") },
@@ -130,15 +87,15 @@ end
 ---@param a table an assignment
 ---@return string?
 function columns.cause_of(a)
-  local condition = conditions.of_partition(a)
-  return condition.state ~= "online" and condition.cause or nil
+  local condition = a.condition
+  return condition and condition.state ~= "online" and condition.cause or nil
 end
 
 ---An unreplicated partition has its leader and, during a move, the target.
 ---@type fun(a: table): string
 local function describe_replicas(a)
   local target = a.target_id and { id = a.target_id, coming = true }
-  local cells = {}
+  local words = {}
   for _, replica in ipairs(a.replicas or { { id = a.owner_id, in_sync = true }, target }) do
     local note = " (out of sync)"
     if replica.in_sync then
@@ -148,19 +105,19 @@ local function describe_replicas(a)
     elseif replica.eligible then
       note = " (eligible)"
     end
-    table.insert(cells, replica.id .. note)
+    table.insert(words, replica.id .. note)
   end
-  return table.concat(cells, ", ")
+  return table.concat(words, ", ")
 end
 
 ---The API has its own `state` and `replicas`, which keep their values as fields.
----@type veena.Column[]
+---@type records.Column[]
 columns.PARTITION = {
   { name = "topic" },
   { name = "partition" },
   { name = "shard", read = function(a) return rawget(a, "stateless") and a.partition end },
   { name = "state",
-    show = function(_, a) return conditions.of_partition(a).state .. (a.pinned and ", pinned" or "") end },
+    show = function(_, a) return (a.condition or a).state .. (a.pinned and ", pinned" or "") end },
   { name = "leader", read = read_owner },
   { name = "worker", read = function(a) return rawget(a, "stateless") and read_owner(a) end },
   renamed("epoch", "leader_epoch"),
@@ -170,21 +127,10 @@ columns.PARTITION = {
 ---@param a table an assignment
 ---@return table<string, any> cells by title
 function columns.partition_row(a)
-  local row = columns.row(columns.PARTITION, a)
+  local row = cells.row(columns.PARTITION, a)
   row.REPLICAS = describe_replicas(a)
   row.SHARD = row.PARTITION -- The topic can be known as stateless where its assignment is not.
   row.WORKER = row.LEADER
-  return row
-end
-
----@param list veena.Column[]
----@param record table
----@return table<string, any> cells by title
-function columns.row(list, record)
-  local row = {}
-  for _, column in ipairs(list) do
-    row[column.name:upper()] = columns.show(column, record)
-  end
   return row
 end
 
@@ -201,7 +147,7 @@ local function is_stored(t)
 end
 
 ---Only Narad's brokers use some fields of a topic, so those are shown only if they differ from the default.
----@type fun(name: string, field: string, default: any, format: function?): veena.Column
+---@type fun(name: string, field: string, default: any, format: function?): records.Column
 local function if_changed(name, field, default, format)
   return renamed(name, field, function(value) return value ~= default and (format or tostring)(value) or nil end)
 end
@@ -222,7 +168,7 @@ local function read_retention(t)
   return t.retention_ms
 end
 
----@type veena.Column[]
+---@type records.Column[]
 columns.TOPIC = {
   { name = "name" },
   { name = "id" },
@@ -267,11 +213,8 @@ for _, column in ipairs{
   table.insert(columns.TOPIC, column)
 end
 
-for _, list in ipairs{ columns.MEMBER, columns.PARTITION, columns.TOPIC } do
-  readers[list] = {}
-  for _, column in ipairs(list) do
-    readers[list][column.name] = column.read
-  end
-end
+kinds.columns("member", columns.MEMBER)
+kinds.columns("assignment", columns.PARTITION)
+kinds.columns("topic", columns.TOPIC)
 
 return columns

@@ -1,7 +1,7 @@
 -- --if-not-exists and --if-exists, for the commands that create or delete a named object.
 
 local http = require "veena.http"
-local output = require "veena.output"
+local output = require "veena.text.output"
 
 local NOUNS = { topics = "topic", users = "user", remotes = "remote" }
 local ACTIONS = {

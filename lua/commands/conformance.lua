@@ -1,11 +1,11 @@
 -- `veena conformance`: test a broker or a worker against its protocol. The tester is in lua/conformance/.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
-local files = require "veena.files"
+local command_line = require "veena.text.command_line"
+local files = require "veena.client.files"
 local json = require "veena.json"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local term = require "veena.term"
 
 local ROUND_S = 60
@@ -108,7 +108,7 @@ local function show_failure(result)
   print(rule and ("  Rule %d: %s\n  %s"):format(rule.number, rule.title, rule.docs) or
     "  The test could not run; check the adapter and the logs.")
   if rule then
-    require("veena.manual").point_from(rule.docs) -- Not at the top: every script would load the whole manual.
+    require("veena.shell.manual").point_from(rule.docs) -- Not at the top: every script would load the whole manual.
   end
   for _, line in ipairs(result.timeline) do
     print("  " .. line)
@@ -178,7 +178,7 @@ local function run(_, call)
     client.fail(EXIT.FAILED, "conformance needs the Lua module luv; install the package lua-luv")
   elseif o.list then
     return list_scenarios(call)
-  elseif package.loaded["veena.repl"] then -- The event loop cannot be started twice.
+  elseif package.loaded["veena.repl.main"] then -- The event loop cannot be started twice.
     usage("run `veena conformance` from a shell")
   elseif not file then
     usage(o.worker and "the worker's command is missing" or "ADAPTER.lua is missing")

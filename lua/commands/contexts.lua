@@ -1,15 +1,32 @@
 -- Commands that manage named contexts, and `whoami`.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
+local cells = require "veena.records.cells"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
-local contexts = require "veena.contexts"
+local command_line = require "veena.text.command_line"
+local contexts = require "veena.client.contexts"
+local files = require "veena.client.files"
 local json = require "veena.json"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
 
 local function respond(call, method, value, show)
   output.answer(call, value, { method = method, body = json.encode(value) .. "\n" }, show)
 end
+
+kinds.declare("context", { fields = (table.concat(contexts.FIELDS, " "):gsub("-", "_")) })
+
+local CONTEXT = kinds.columns("context", {
+  { name = "name" },
+  { name = "current", show = function(is_current) return is_current and "yes" or nil end },
+  { name = "user", read = function(context) return context.token_file and "(token)" or rawget(context, "user") end },
+  { name = "url" },
+})
+
+kinds.declare("connection", {
+  fields = "context user url node cluster_id",
+  columns = { cells.renamed("cluster", "cluster_id") },
+})
 
 local function record_of(saved, name)
   local record = { name = name, current = saved.current == name }
@@ -31,11 +48,7 @@ local function list(_, call)
   end
   table.sort(records, function(a, b) return a.name < b.name end)
   respond(call, "GET", records, function()
-    local rows = {}
-    for i, r in ipairs(records) do
-      rows[i] = { r.name, r.current and "yes" or nil, r.token_file and "(token)" or r.user, r.url }
-    end
-    output.table({ "NAME", "CURRENT", "USER", "URL" }, rows)
+    output.table(cells.table(CONTEXT, records))
   end)
 end
 
@@ -54,13 +67,12 @@ end
 local function stored_value(field, value)
   if field == "url" and value:find("@") or field == "user" and value:find(":") then
     client.fail(EXIT.USAGE, "a context does not store passwords; use --user NAME with --password-file")
-  elseif field == "url" or field == "user" or value:find("^/") then
+  elseif field == "url" or field == "user" then
     return value
   elseif value == "-" then
     client.fail(EXIT.USAGE, ("--%s of a context must be a file, not standard input"):format(field))
   end
-  local pwd <close> = assert(io.popen("pwd"))
-  return pwd:read("l") .. "/" .. value
+  return files.absolute(value)
 end
 
 local function set(_, call)
@@ -109,13 +121,6 @@ local function delete(_, call)
   save(call, saved, "deleted context " .. name)
 end
 
--- Only the server knows whose a token is, and older servers lack the route.
-local function token_user(c)
-  local response = c:send("GET", "/v1/whoami")
-  local body = response.status == 200 and json.decode(response.body)
-  return type(body) == "table" and body.user or nil
-end
-
 local function whoami(c, call)
   local _, response = c:call("GET", "/v1/topics?limit=1") -- Every authenticated user may list topics.
   local global = call.global
@@ -123,7 +128,7 @@ local function whoami(c, call)
     cluster_id = response.headers["x-veena-cluster"], user = global.user }
   local shown = me.user
   if global.token then
-    me.user = token_user(c)
+    me.user = c:call("GET", "/v1/whoami").user -- Only the server knows whose a token is.
     shown = me.user and me.user .. " (token)" or "(token)"
   end
   respond(call, "GET", me, function()
@@ -134,12 +139,12 @@ end
 
 ---@param verb fun(definition: table)
 return function(verb)
-  verb{ name = "contexts list", alias = "contexts", is_local = true, run = list,
+  verb{ name = "contexts list", alias = "contexts", is_local = true, run = list, returns = "context[]",
     about = "List the saved contexts", example = "veena contexts" }
-  verb{ name = "contexts get", args = { "NAME" }, is_local = true, run = get,
+  verb{ name = "contexts get", args = { "NAME" }, is_local = true, run = get, returns = "context",
     about = "Show a context", example = "veena contexts get prod" }
   verb{
-    name = "contexts set", args = { "NAME" }, is_local = true, run = set,
+    name = "contexts set", args = { "NAME" }, is_local = true, run = set, returns = "context",
     options = {
       { name = "url", kind = "text", value = "URL[,URL...]", help = "Server URLs" },
       { name = "cacert", kind = "text", value = "F", help = "CA certificates to trust for HTTPS" },
@@ -150,11 +155,11 @@ return function(verb)
     about = "Create or change a context; an empty value removes a field",
     example = "veena contexts set prod --url https://n1:7942 --cacert ca.pem --user ann",
   }
-  verb{ name = "contexts use", args = { "[NAME]" }, is_local = true, run = use,
+  verb{ name = "contexts use", args = { "[NAME]" }, is_local = true, run = use, returns = "context",
     options = { { name = "none", kind = "flag", help = "Use no context by default" } },
     about = "Make a context the current one", example = "veena contexts use prod" }
-  verb{ name = "contexts delete", args = { "NAME" }, is_local = true, run = delete,
+  verb{ name = "contexts delete", args = { "NAME" }, is_local = true, run = delete, returns = "context",
     about = "Delete a context", example = "veena contexts delete prod" }
-  verb{ name = "whoami", run = whoami,
+  verb{ name = "whoami", run = whoami, returns = "connection",
     about = "Test the connection; show its context, user and node", example = "veena whoami" }
 end

@@ -5,11 +5,10 @@
 
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
-local conditions = require "veena.conditions"
+local command_line = require "veena.text.command_line"
 local http = require "veena.http"
 local json = require "veena.json"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local topic_kinds = require "veena.commands.topic_kinds"
 
 local desired = {}
@@ -49,7 +48,7 @@ end
 -- ---- the checks ----
 
 local function has_live_leader(a)
-  return a.owner_id ~= "" and conditions.of_partition(a).state ~= "offline"
+  return a.owner_id ~= "" and a.condition.state ~= "offline"
 end
 
 local function is_moving(a)

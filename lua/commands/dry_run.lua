@@ -1,17 +1,21 @@
 -- What verbs share that change something: a partition's name, the dry run, and how either is shown.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local contexts = require "veena.contexts"
+local contexts = require "veena.client.contexts"
 local json = require "veena.json"
-local output = require "veena.output"
+local maps = require "veena.spec.maps"
+local output = require "veena.text.output"
 local progress = require "veena.progress"
-local question = require "veena.question"
+local question = require "veena.text.question"
 local term = require "veena.term"
 
 local change = {}
 
 change.DRY_RUN = { name = "dry-run", kind = "flag", help = "Show the effect without changing anything" }
+
+-- The server's predictions that are shown as warnings. A guarded command does that itself, among its `effects`.
+change.IS_SIDE_EFFECT = { pause = true, aborts = true, moves = true }
 
 -- "orders/3" as topic and partition; the partition is nil for a topic alone.
 function change.split_partition(text)
@@ -42,7 +46,7 @@ function change.confirm(call, text)
     return
   end
   if not (term.is_terminal("stdin") and term.is_terminal("stderr")) then
-    client.fail(EXIT.USAGE, "this command needs --yes when not run from a terminal")
+    client.fail(EXIT.USAGE, "this command needs --yes when not run from a terminal, where it would ask: " .. text)
   end
   local label = contexts.label(call.global)
   local consents = question.ask(label and ("[%s] %s"):format(label, text) or text)
@@ -60,7 +64,7 @@ function change.is_interactive(call)
   return not (call.global.yes or call.options["dry-run"]) and term.is_terminal("stdin") and term.is_terminal("stderr")
 end
 
----Returns the warnings of a request's dry run. If that fails, the request itself reports why; an older server has none.
+---Returns the warnings of a request's dry run. If that fails, the request itself reports why.
 ---@param c table
 ---@param request { method: string, path: string, body: any }
 ---@return { warnings: string[], affected_partitions: table<string, integer> }
@@ -86,6 +90,22 @@ function change.show_would(body, what)
   end
   if body.would and #body.reasons == 0 then
     print(what .. " would succeed")
+  end
+  for _, intent in ipairs(body.intents or {}) do
+    local settings = intent.kind == "placement" and intent.settings or {}
+    for _, name in ipairs(maps.sorted_keys(settings)) do
+      print(("  the cluster setting %s would become %s"):format(name, json.encode(settings[name])))
+    end
+  end
+  for _, prediction in ipairs(body.predictions or {}) do
+    if not change.IS_SIDE_EFFECT[prediction.code] then
+      if output.is_for_terminal() then -- Scripts may compare piped output.
+        print("  " .. output.clean(prediction.message))
+      end
+    elseif not body.effects then
+      io.stdout:flush()
+      io.stderr:write("warning: ", output.clean(prediction.message), "\n")
+    end
   end
 end
 

@@ -1,17 +1,17 @@
 -- `veena dump` and `veena load`: a cluster's configuration as JSON lines. Credentials are not part of it, and members
 -- and assignments are dumped only for `veena simulate`.
 
-local EXIT = require "veena.exit_codes"
-local audience = require "veena.audience"
+local EXIT = require "veena.client.exit_codes"
+local audience = require "veena.text.audience"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local cluster = require "veena.dump.cluster"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local format = require "veena.dump.format"
 local guard = require "veena.commands.guard"
-local layout_files = require "veena.layout_files"
-local live_state = require "veena.live_state"
-local output = require "veena.output"
+local layout_files = require "veena.fleets.layout_files"
+local live_state = require "veena.fleets.live_state"
+local output = require "veena.text.output"
 local plan = require "veena.dump.plan"
 local review = require "veena.commands.policy_review"
 
@@ -47,7 +47,7 @@ local function hold_deletions(c)
   local response = c:send("POST", "/v1/recovery/hold")
   if response.status == 204 then
     io.stderr:write("veena: brokers will keep any data that they have from an earlier cluster\n")
-  elseif response.status == 403 or response.status == 404 or response.status == 412 then
+  elseif response.status == 403 or response.status == 412 then
     io.stderr:write("veena: warning: no recovery hold was started, because it needs an admin and upgraded servers; ",
       "brokers of another cluster may delete their data\n")
   else
@@ -59,7 +59,7 @@ end
 -- Only the hold of an empty cluster waits for the leases that another cluster has granted.
 local function warn_of_earlier_workers(steps)
   for _, step in ipairs(steps) do
-    if step.method == "POST" and step.path == "/v1/topics" and step.body.stateless then
+    if step.method == "POST" and step.path == "/v1/topics" and step.body.stateless and not step.body.stopped then
       io.stderr:write("veena: warning: the shards of ", output.clean(step.body.name),
         " start at once; no worker of another cluster may still run them\n")
     end
@@ -96,6 +96,38 @@ local function preview(c, steps)
     end
   end
   return count
+end
+
+---@param c table
+---@return boolean
+local function has_admission_policy(c)
+  for _, policy in ipairs(c:call("GET", "/v1/policies").policies) do
+    if policy.kind == "admission" then
+      return true
+    end
+  end
+  return false
+end
+
+---Asks the admission policy about the topics and settings. The plan has checked for other refusals, because the
+---server's dry run of a step cannot know the steps before it.
+---@param c table
+---@param steps veena.LoadStep[]
+---@return { line: integer, message: string }[]
+local function find_rejections(c, steps)
+  local problems = {}
+  for _, step in ipairs(has_admission_policy(c) and steps or {}) do
+    local has_dry_run = step.path == "/v1/topics" or step.method == "PATCH" -- Children and schemas have none.
+    if has_dry_run and not step.policy then
+      local path = client.path(step.path, { dry_run = "true" })
+      local result = client.try(c.call, c, step.method, path, step.body and format.encode(step.body))
+      local reason = result and result.reasons and result.reasons[1]
+      if reason and reason.code == "refused_by_policy" then
+        table.insert(problems, { line = step.line, message = ("cannot %s: %s"):format(step.what, reason.message) })
+      end
+    end
+  end
+  return problems
 end
 
 -- The review covers the new policies and settings, on the topics that the cluster has now.
@@ -245,6 +277,8 @@ dump.load = {
       local reviewed = review_policies(c, call, steps)
       if options["dry-run"] then
         review_side_effects(c, call, steps, reviewed)
+        io.stdout:flush()
+        fail_on_problems(EXIT.FAILED, name, find_rejections(c, steps))
       else
         guard.warn_of_lockout(c, call, { method = "PATCH", path = "/v1/topics", what = "loading", steps = steps })
       end

@@ -1,15 +1,16 @@
 -- `veena elect --all`: preview and elect the best running log of every partition that waits for a leader.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local conditions = require "veena.conditions"
 local json = require "veena.json"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
 local term = require "veena.term"
 
 local POLL_S = 0.5
 local DETECTION_S = 2 -- The Raft leader gets this long to log the end of a lease.
+local MAY_LOSE_DATA = "a missing replica may be ahead; start its broker, or add --accept-data-loss"
 local REPORTS_S = 10 -- A running broker that has not reported a log by then probably cannot read it.
 
 ---@class elect.Choice
@@ -23,6 +24,11 @@ local REPORTS_S = 10 -- A running broker that has not reported a log by then pro
 ---@field code string? why the partition gets no leader
 ---@field error string?
 
+kinds.declare("election", {
+  fields = "topic topic_id partition leader replicas:replica[] data_loss elected code error",
+})
+kinds.declare("election_list", { fields = "partitions:election[]" })
+
 local function pause(c)
   c:check_timeout()
   term.sleep(POLL_S)
@@ -31,7 +37,8 @@ end
 local function list_running(c)
   local running = {}
   for _, m in ipairs(c:call("GET", "/v1/cluster/members?consistency=leader").members) do
-    if conditions.sends_heartbeats(m) then
+    -- A member that is down because of a fault may still be running, and can then report its logs.
+    if m.status == "alive" and m.fault ~= "down" then
       running[m.id] = m
     end
   end
@@ -73,9 +80,6 @@ local function preview(c, a)
   if body.would then
     local intent = body.intents[1]
     choice.leader, choice.replicas, choice.data_loss = intent.to, intent.replicas, intent.data_loss
-    if intent.data_loss == nil then -- Older servers count every election by logs as a loss.
-      choice.data_loss = intent.unclean
-    end
   else
     choice.code, choice.error = body.reasons[1].code, body.reasons[1].message
   end
@@ -145,7 +149,7 @@ local function elect(c, choice, accept_data_loss)
     choice.elected, choice.leader = true, nil
   elseif result.code == "data_loss" then
     choice.code = result.code
-    choice.error = "a missing replica may be ahead; start its broker, or add --accept-data-loss"
+    choice.error = MAY_LOSE_DATA
   else
     choice.code, choice.error = result.code, result.message
   end
@@ -171,6 +175,21 @@ local function elect_each(c, call, choices)
   return left
 end
 
+---@param call table
+---@param choices elect.Choice[]
+local function fail_if_refused(call, choices)
+  for _, choice in ipairs(choices) do
+    local problem = choice.error
+    if choice.data_loss and not call.options["accept-data-loss"] then
+      problem = MAY_LOSE_DATA
+    end
+    if problem then
+      io.stdout:flush()
+      client.fail(EXIT.FAILED, ("%s/%d would get no leader: %s"):format(choice.topic, choice.partition, problem))
+    end
+  end
+end
+
 ---@param c table
 ---@param call table
 return function(c, call)
@@ -181,6 +200,7 @@ return function(c, call)
   end
   local left = is_dry and {} or elect_each(c, call, choices)
   local result = { partitions = json.array(choices) }
+  call.returns = "election_list"
   output.answer(call, result, { body = json.encode(result) .. "\n" }, function()
     if #choices == 0 then
       print("no replicated partition is waiting for a leader")
@@ -191,5 +211,7 @@ return function(c, call)
   if #left > 0 then
     io.stdout:flush()
     client.fail(EXIT.FAILED, ("%s/%d has no leader: %s"):format(left[1].topic, left[1].partition, left[1].error))
+  elseif is_dry and not call.is_function then
+    fail_if_refused(call, choices)
   end
 end

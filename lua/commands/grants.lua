@@ -1,6 +1,6 @@
 -- Read, print and combine lists of grants. The server decides which grants are valid.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
 local json = require "veena.json"
 

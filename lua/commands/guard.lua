@@ -1,17 +1,18 @@
--- Show the side effects of a change before it is sent, and ask a person whether to go on.
+-- Show the side effects of a change before it is sent, and get consent for those that lose data or lock members out.
 --
 -- A guarded command declares `request`, which builds its change, and `effects`, the modules in commands/effects/ that
--- review it. The review for a lockout needs no declaration. The command's `run` gets the request as a third argument,
--- and sends it. A dry run never reaches `run`.
+-- review it. The reviews for a lockout and for a topic's data need no declaration. The command's `run` gets the
+-- request as a third argument, and sends it. A dry run never reaches `run`.
 
-local audience = require "veena.audience"
+local audience = require "veena.text.audience"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local json = require "veena.json"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
 local progress = require "veena.progress"
 local term = require "veena.term"
-local terminal = require "veena.terminal"
+local terminal = require "veena.text.terminal"
 
 local guard = {}
 
@@ -29,18 +30,20 @@ local ATTEMPTS = 5 -- of a change that conflicts with another client's
 ---@field steps? veena.LoadStep[] the requests of a change that takes several
 ---@field state? veena.StateChange for effects/moves.lua
 ---@field policies? table<string, table> for effects/moves.lua: by kind, those that replace the active ones meanwhile
----@field topic_fields? table for effects/topic_data.lua
+---@field topic_fields? table for effects/topic_data.lua, if the body is text
 ---@field may_stop_writes? boolean for effects/outage.lua
 
 ---@class veena.Effect
 ---@field code string
 ---@field message string
----@field asks? "person"|"terminal" who gets a question. Only questions that 0.6.0 had may stop a script on a terminal.
+---@field asks? "person"|"terminal"|"always" who gets a question: a person, anyone on a terminal, or every caller.
+---With "always", a caller without a terminal needs --yes.
 
 ---@class veena.Reviewer a module in commands/effects/
 ---@field subject string completes "could not check"
 ---@field find fun(c: table, call: table, request: veena.Request, deadline: number): veena.Effect[]
 ---@field has_no_time_limit? boolean
+---@field is_required? boolean its effects need consent, so without --yes the change is not sent unless it succeeds
 
 ---Runs a reviewer within LIMIT_S, or --timeout if that is shorter. Its time does not count towards --timeout.
 ---@param reviewer veena.Reviewer
@@ -78,14 +81,23 @@ local function find_in_time(reviewer, c, call, request)
   error(failure, 0)
 end
 
----A review that fails blocks nothing. A rejected login fails the command, since a second attempt would only count
----against the user's limit.
+---@param call table
+---@return boolean
+local function needs_consent(call)
+  return not (call.global.yes or call.options["dry-run"] or call.options["exit-code"])
+end
+
+---Only a required review that fails blocks the change. A rejected login fails the command too, since a second attempt
+---would only count against the user's limit.
 ---@param reviewer veena.Reviewer
 ---@param c table
 ---@param call table
 ---@param request veena.Request
 ---@return veena.Effect[]
 local function find(reviewer, c, call, request)
+  if reviewer.is_required and needs_consent(call) then
+    return reviewer.find(c, call, request, math.huge)
+  end
   local ok, result = pcall(find_in_time, reviewer, c, call, request)
   if ok then
     return result
@@ -125,20 +137,25 @@ end
 ---@return veena.Effect[]
 function guard.review(c, call, names, request)
   local effects = {}
-  for _, name in ipairs{ "lockout", table.unpack(names) } do
+  for _, name in ipairs{ "lockout", "topic_data", table.unpack(names) } do
     local found = find(require("veena.commands.effects." .. name), c, call, request)
     table.move(found, 1, #found, #effects + 1, effects)
   end
   local question = request.question
+  local harm -- The question states one effect, and the warnings before it state the others.
   for _, effect in ipairs(effects) do
-    if effect.asks == "terminal" then
-      question = output.clean(effect.message) .. "; continue?"
+    local is_asked = effect.asks == "terminal" or effect.asks == "always" and needs_consent(call)
+    if is_asked and not harm then
+      harm = effect
     else
       warn(effect)
     end
-    if effect.asks == "person" and not question and audience.is_person() then
-      question = "continue?"
+    if effect.asks == "person" and audience.is_person() then
+      question = question or "continue?"
     end
+  end
+  if harm then
+    question = ("%s; %s"):format(output.clean(harm.message), question or "continue?")
   end
   if question then
     changes.confirm(call, question)
@@ -146,23 +163,7 @@ function guard.review(c, call, names, request)
   return effects
 end
 
----Every release rejects a query parameter that a route lacks, so an older server changes nothing either.
----@param c table
----@param request veena.Request
----@return table result
----@return table response
-local function send_dry_run(c, request)
-  local ok, result, response = pcall(changes.send, c, request.method, request.path, request.body, true)
-  if ok then
-    return result, response
-  end
-  local refusal = type(result) == "table" and result.code == "bad_parameter" and json.decode(result.answer.body)
-  if not (refusal and refusal.field == "dry_run") then
-    error(result, 0)
-  end
-  result = { dry_run = true, would = true, validated = false, intents = json.array{}, reasons = json.array{} }
-  return result, { method = request.method, body = json.encode(result) .. "\n" }
-end
+kinds.declare("dry_run", { fields = "effects:reason[]" })
 
 ---Scripts may match or compare the server's text, and json.encode would write its keys in another order on each run.
 ---@param body string a JSON object that is not empty
@@ -181,11 +182,17 @@ end
 ---@param names string[]
 ---@param request veena.Request
 local function dry_run(c, call, names, request)
-  local result, response = send_dry_run(c, request)
+  local result, response = changes.send(c, request.method, request.path, request.body, true)
   changes.show_warnings(result)
   local effects = {}
   if result.would then
     effects = guard.review(c, call, names, request)
+  end
+  for _, prediction in ipairs(result.predictions or {}) do
+    if changes.IS_SIDE_EFFECT[prediction.code] then
+      warn(prediction)
+      table.insert(effects, prediction)
+    end
   end
   if effects[1] then
     result.effects = {}
@@ -195,11 +202,7 @@ local function dry_run(c, call, names, request)
     response = { method = request.method, body = append_effects(response.body, effects) }
   end
   output.answer(call, result, response, function()
-    if result.validated == false then
-      print(request.what .. " was not validated, because the server is older than 0.7.0; nothing was changed")
-    else
-      (request.show_dry_run or changes.show_would)(result, request.what)
-    end
+    (request.show_dry_run or changes.show_would)(result, request.what)
   end)
 end
 

@@ -1,13 +1,14 @@
 -- `veena init`: write the CA, certificates, secrets and configuration of a secured cluster.
 --
--- DIR/cluster.json lists the nodes, so that a later run can add nodes or renew certificates. It is written last.
+-- DIR/cluster.json lists the nodes, so that a later run can add nodes or Redis agents, or renew certificates. It is
+-- written last.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
-local files = require "veena.files"
+local command_line = require "veena.text.command_line"
+local files = require "veena.client.files"
 local json = require "veena.json"
-local json_errors = require "veena.json_errors"
+local json_errors = require "veena.text.json_errors"
 local secrets = require "veena.secrets"
 
 local CA_DAYS, NODE_DAYS = 3650, 365
@@ -15,15 +16,19 @@ local HTTP_PORT = 7942
 local SERVERS_MAX = 16
 local RESERVED = { "ca", "ca.pem", "ca.key", "secret", "admin", "cluster.json", "client.env" }
 
----@class init.Node
----@field id string
----@field host string
+---@class init.Node: init.Host
 ---@field http_port integer
 ---@field cluster_port integer
 
+---@class init.Host
+---@field id string
+---@field host string
+
 ---@class init.Cluster
 ---@field nodes init.Node[]
----@field sans string[] further names in every certificate
+---@field redis init.Host[]? the Redis agents
+---@field sans string[] further names in every server's certificate
+---@field redis_sans string[]? the same for every agent
 ---@field config_dir string?
 ---@field in_place boolean?
 
@@ -68,6 +73,9 @@ local function parse_node(word, default_id)
   usage(is_host(host) and ports:gsub(":%d+", "", 2) == "",
     "invalid host %q; expected [ID=]HOST[:HTTP_PORT[:CLUSTER_PORT]], with an address that other machines reach", word)
   usage(#id <= 63 and id:find("^%w[%w._-]*$"), "invalid id %q; use up to 63 letters, digits and . _ -", id)
+  for _, name in ipairs(RESERVED) do
+    usage(id ~= name, "the id %s is the name of a generated file; choose another", name)
+  end
   local http_port = tonumber(ports:match("^:(%d+)")) or HTTP_PORT
   local cluster_port = tonumber(ports:match("^:%d+:(%d+)")) or http_port + 1
   usage(math.min(http_port, cluster_port) > 0 and math.max(http_port, cluster_port) < 65536,
@@ -78,10 +86,10 @@ end
 ---@param cluster init.Cluster
 local function validate(cluster)
   local seen = {}
+  for _, agent in ipairs(cluster.redis or {}) do
+    seen[agent.id:lower()] = agent.id
+  end
   for _, node in ipairs(cluster.nodes) do
-    for _, name in ipairs(RESERVED) do
-      usage(node.id ~= name, "the id %s is the name of a generated file; choose another", name)
-    end
     local keys = { node.id:lower(), address(node.host, node.http_port), address(node.host, node.cluster_port) }
     for _, key in ipairs(keys) do
       usage(not seen[key], "%s is already used by node %s; list each node once, or use --renew for new certificates",
@@ -91,15 +99,36 @@ local function validate(cluster)
     usage(is_loopback(node.host) == is_loopback(cluster.nodes[1].host),
       "%s and %s cannot reach each other; use loopback for all hosts or for none", cluster.nodes[1].host, node.host)
   end
-  for _, name in ipairs(cluster.sans) do
-    usage(is_host(name), "--san %q is not a host name or IP address", name)
+  for _, names in ipairs{ cluster.sans, cluster.redis_sans } do
+    for _, name in ipairs(names) do
+      usage(is_host(name), "--san %q is not a host name or IP address", name)
+    end
   end
   usage(not cluster.config_dir or cluster.config_dir:find("^/%C*$"), "--config-dir must be an absolute path")
   usage(not (cluster.config_dir and cluster.in_place), "use --config-dir or --in-place, not both")
 end
 
--- Returns the cluster as it will be, and the number of nodes that it had before.
----@return init.Cluster, integer
+-- Adds a Redis agent to the cluster, or replaces the one with the same id.
+---@param cluster init.Cluster
+---@param word string
+---@return init.Host
+local function add_agent(cluster, word)
+  usage(word:find("[=@]"), "invalid Redis agent %q; expected ID=HOST", word)
+  local node = parse_node(word, "")
+  local agent = { id = node.id, host = node.host }
+  cluster.redis = cluster.redis or {}
+  local position = #cluster.redis + 1
+  for i, other in ipairs(cluster.redis) do
+    if other.id == agent.id then
+      position = i
+    end
+  end
+  cluster.redis[position] = agent
+  return agent
+end
+
+-- Returns the cluster as it will be, the number of nodes that it had before, and the Redis agents that the call names.
+---@return init.Cluster, integer, init.Host[]
 local function plan(call)
   local o, path = call.options, call.args[1] .. "/cluster.json"
   local cluster = { nodes = {}, sans = json.array{} }
@@ -114,14 +143,23 @@ local function plan(call)
   usage(known > 0 or not o.renew, "--renew needs the directory of an earlier run, but %s does not exist", path)
   usage(known > 0 or not secrets.is_ip(call.args[1]) and not call.args[1]:find("^[^/]*[=@:][^/]*$"),
     "%s looks like a host; the first argument is the output directory", call.args[1])
+  usage(known > 0 or not o.redis, "--redis needs the directory of an earlier run, but %s does not exist", path)
+  local agents = {}
   for word in table.concat(call.args, ",", 2):gmatch("[^,%s]+") do
-    local node = parse_node(word, "n" .. #cluster.nodes + 1)
-    table.insert(cluster.nodes, node)
+    if o.redis then
+      table.insert(agents, add_agent(cluster, word))
+    else
+      table.insert(cluster.nodes, parse_node(word, "n" .. #cluster.nodes + 1))
+    end
   end
-  usage(#cluster.nodes > known or o.renew, "list the hosts after the directory, or use --renew")
+  usage(#cluster.nodes > known or agents[1] or o.renew, "list the hosts after the directory, or use --renew")
   usage(#cluster.nodes - known <= SERVERS_MAX, "a cluster has at most %d servers", SERVERS_MAX)
   usage(not o.days or o.days >= 1 and o.days <= CA_DAYS, "--days must be 1 to %d", CA_DAYS)
-  cluster.sans = o.san or cluster.sans
+  if o.redis then
+    cluster.redis_sans = o.san or cluster.redis_sans
+  else
+    cluster.sans = o.san or cluster.sans
+  end
   cluster.config_dir = o["config-dir"] or cluster.config_dir
   cluster.in_place = o["in-place"] or cluster.in_place
   validate(cluster)
@@ -129,7 +167,7 @@ local function plan(call)
     local key = ("%s/%s/%s.key"):format(call.args[1], cluster.nodes[i].id, cluster.nodes[i].id)
     check(not files.exists(key), key .. " exists; move its folder away, or use another directory")
   end
-  return cluster, known
+  return cluster, known, agents
 end
 
 local function write(path, text)
@@ -151,7 +189,7 @@ local function load_shared(dir, is_new, renew)
     end
   end
   for _, name in ipairs{ "ca.pem", "ca.key", "secret", "admin" } do
-    shared[name] = files.read(dir .. "/" .. name)
+    shared[name] = files.read_bytes(dir .. "/" .. name)
   end
   return shared
 end
@@ -209,9 +247,9 @@ local function client_environment(cluster, dir)
     :format(quote(table.concat(urls, ",")), quote(dir .. "/ca.pem"), quote(dir .. "/admin"))
 end
 
-local function write_certificate(cluster, node, folder, shared, days)
+local function write_certificate(node, names, folder, shared, days)
   local sans = { "DNS:" .. node.id }
-  for _, name in ipairs{ node.host, table.unpack(cluster.sans) } do
+  for _, name in ipairs{ node.host, table.unpack(names) } do
     sans[#sans + 1] = (secrets.is_ip(name) and "IP:" or "DNS:") .. name
   end
   local cert, key = check(secrets.issue(node.id, days, table.concat(sans, ","), shared["ca.pem"], shared["ca.key"]))
@@ -250,14 +288,14 @@ end
 
 ---@param call table
 local function run(_, call)
-  local cluster, known = plan(call)
+  local cluster, known, agents = plan(call)
   local dir, renew = check(secrets.mkdir(call.args[1])), call.options.renew
   local had_ca = files.exists(dir .. "/ca.pem")
   local shared = load_shared(dir, known == 0, renew)
   for i, node in ipairs(cluster.nodes) do
     local folder = dir .. "/" .. node.id
     if i > known or renew then
-      write_certificate(cluster, node, folder, shared, call.options.days or NODE_DAYS)
+      write_certificate(node, cluster.sans, folder, shared, call.options.days or NODE_DAYS)
     end
     if i > known then
       write(folder .. "/secret", shared.secret)
@@ -265,12 +303,20 @@ local function run(_, call)
       write(("%s/%s.env"):format(folder, node.id), node_environment(cluster, node, folder, known))
     end
   end
+  -- An agent does not get the servers' further names, with which it could pass for a server.
+  for _, agent in ipairs(renew and cluster.redis or agents) do
+    write_certificate(agent, cluster.redis_sans or {}, dir .. "/" .. agent.id, shared, call.options.days or NODE_DAYS)
+  end
   if #cluster.nodes > known then
     write(dir .. "/client.env", client_environment(cluster, dir))
   end
   write(dir .. "/cluster.json", json.encode(cluster) .. "\n")
   if call.global.json then
-    print(json.encode{ dir = dir, nodes = cluster.nodes })
+    print(json.encode{ dir = dir, nodes = cluster.nodes, redis = cluster.redis })
+  elseif agents[1] and not renew then
+    for _, agent in ipairs(agents) do
+      print(("wrote the certificate of %s to %s/%s"):format(agent.host, call.args[1], agent.id))
+    end
   else
     print_next_steps(cluster, call.args[1], known, renew, had_ca)
   end
@@ -281,8 +327,9 @@ return {
   args = { "DIR", "[HOST...]" },
   options = {
     { name = "renew", kind = "flag", help = "Issue new certificates for the nodes that DIR already has" },
+    { name = "redis", kind = "flag", help = "The hosts are Redis agents, as ID=HOST; issue only their certificates" },
     { name = "days", kind = "integer", unit = "days", help = "Lifetime of the node certificates; default 365" },
-    { name = "san", kind = "list", help = "Another name or address for every certificate; repeatable" },
+    { name = "san", kind = "list", help = "Another name for every server, or with --redis every agent; repeatable" },
     { name = "config-dir", kind = "text", help = "Where the servers will keep their files; default /etc/veena" },
     { name = "in-place", kind = "flag", help = "Run the nodes from DIR and keep their data there" },
   },

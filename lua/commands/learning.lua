@@ -1,7 +1,7 @@
 -- Notes for an operator who stops, adds or removes a server: which members depend on their configured addresses.
 
 local client = require "veena.client"
-local output = require "veena.output"
+local output = require "veena.text.output"
 
 local NAMES_SHOWN = 10
 
@@ -22,11 +22,7 @@ function learning.fetch_notes(c)
   local function add(code, message)
     table.insert(notes, { code = code, severity = "notice", message = message })
   end
-  local found, failure = client.try(c.call, c, "GET", "/v1/cluster/learning?consistency=leader")
-  if failure and (failure.code == "no_such_path" or failure.code == "held_back") then
-    add("not_learning", "members do not learn the servers until all servers are upgraded; each needs a running server "
-      .. "among its configured addresses")
-  end
+  local found = client.try(c.call, c, "GET", "/v1/cluster/learning?consistency=leader")
   if not found then
     return notes
   end

@@ -1,15 +1,17 @@
 -- `veena members maintenance`: ask for members to be spared, wait for their handover, and return them to service.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
+local cells = require "veena.records.cells"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local conditions = require "veena.conditions"
 local desired = require "veena.commands.desired_state"
 local guard = require "veena.commands.guard"
 local http = require "veena.http"
 local json = require "veena.json"
-local output = require "veena.output"
-local selector = require "veena.selector"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
+local plural = require "veena.spec.plural"
+local selector = require "veena.client.selector"
 local term = require "veena.term"
 
 local PATH = "/v1/cluster/maintenance"
@@ -21,13 +23,6 @@ local REFUSED_POLL_S = 1 -- Each refusal costs the leader a walk over the member
 
 local function fail(exit, text, ...)
   client.fail(exit, "members maintenance: " .. text:format(...))
-end
-
--- The tag that names racks. Before 0.4.0, it was a parameter of the placement policy.
-local function site_tag(c)
-  local tag = c:call("GET", "/v1/settings").site_tag
-  local versions = not tag and c:call("GET", "/v1/policies/placement/history").versions or {}
-  return tag or versions[1] and versions[1].params and versions[1].params.site_tag or "rack"
 end
 
 -- As in placement, a label stands in for a tag that the member does not have.
@@ -49,7 +44,9 @@ local function select_members(c, call)
     return ids
   end
   local terms = selector.parse(options.tag, "tag")
-  terms[#terms + 1] = options.rack and { key = site_tag(c), value = options.rack } or nil
+  if options.rack then
+    table.insert(terms, { key = c:call("GET", "/v1/settings").site_tag, value = options.rack })
+  end
   for _, m in ipairs(c:call("GET", "/v1/cluster/members" .. STRONG).members) do
     ids[#ids + 1] = matches(m, terms) and m.id or nil
   end
@@ -102,7 +99,7 @@ local function why_not_ready(c, ids)
     if not grants[id] then
       fail(EXIT.FAILED, "the maintenance of %s has ended", id)
     elseif grants[id].leads > 0 and grants[id].up then
-      return ("%s still leads %d partitions"):format(id, grants[id].leads)
+      return ("%s still leads %s"):format(id, plural(grants[id].leads, "partition"))
     end
   end
 end
@@ -194,7 +191,7 @@ local function why_not_back(c, id, since_s)
     return why_not_replaced(id, namesakes)
   end
   local m = c:call("GET", "/v1/cluster/members/" .. http.escape(id) .. STRONG)
-  if conditions.is_down(m) then
+  if m.condition.state == "down" then
     return ("%s %s"):format(id, m.fault and "does not serve: " .. m.fault_reason or "is down")
   elseif m.heartbeat_age_seconds + 1 > term.monotonic() - since_s then
     return id .. " has yet to send a heartbeat"
@@ -266,24 +263,39 @@ local function stop(c, call, ids)
   end)
 end
 
+---@type fun(m: table): string
+local function read_state(m)
+  if not m.up then
+    return "down"
+  elseif m.leads > 0 then
+    return "handing over"
+  end
+  return "ready"
+end
+
+local MAINTAINED = kinds.columns("maintained_member", {
+  { name = "id" },
+  { name = "state", read = read_state },
+  { name = "leads" },
+  { name = "until", show = function(at) return os.date("!%Y-%m-%d %H:%M:%S UTC", at) end },
+  cells.renamed("by", "author"),
+  { name = "reason" },
+})
+
 local function list(c, call)
   if call.args[2] or next(call.options) then
     fail(EXIT.USAGE, "specify start or stop")
   end
   local body, answer = c:call("GET", PATH)
   output.answer(call, body, answer, function()
-    local rows = {}
-    for i, m in ipairs(body.members) do
-      rows[i] = { m.id, not m.up and "down" or m.leads > 0 and "handing over" or "ready", m.leads,
-        os.date("!%Y-%m-%d %H:%M:%S UTC", m["until"]), m.author, m.reason }
-    end
-    output.table({ "ID", "STATE", "LEADS", "UNTIL", "BY", "REASON" }, rows)
+    output.table(cells.table(MAINTAINED, body.members))
   end)
 end
 
 return {
   name = "members maintenance",
   args = { "[ACTION]", "[ID...]" },
+  returns = "maintenance_list",
   members_from = 2,
   options = {
     { name = "rack", kind = "text", is_single = true, help = "Select the members of this site" },
@@ -301,6 +313,7 @@ return {
     local action = call.args[1] or "list"
     local change = ({ start = start, stop = stop })[action]
     if change then
+      call.returns = "maintenance_change"
       change(c, call, select_members(c, call))
     elseif action == "list" or action == "ls" then
       list(c, call)

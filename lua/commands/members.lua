@@ -2,17 +2,17 @@
 
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
-local conditions = require "veena.conditions"
+local command_line = require "veena.text.command_line"
 local desired = require "veena.commands.desired_state"
 local fanout = require "veena.commands.children_and_schemas"
-local format_bytes = require "veena.format_bytes"
+local format_bytes = require "veena.spec.format_bytes"
 local guard = require "veena.commands.guard"
 local http = require "veena.http"
 local json = require "veena.json"
-local output = require "veena.output"
+local output = require "veena.text.output"
+local plural = require "veena.spec.plural"
 local progress = require "veena.progress"
-local selector = require "veena.selector"
+local selector = require "veena.client.selector"
 local term = require "veena.term"
 local topic_kinds = require "veena.commands.topic_kinds"
 
@@ -39,8 +39,9 @@ local SPARE = { 5, 4, 3, 9 } -- columns that can be missed where there is little
 local function describe_drain(m)
   local d = m.drain
   local bytes = d.bytes_total and (", %s of %s"):format(format_bytes(d.bytes_left), format_bytes(d.bytes_total)) or ""
-  return ("%s has %d of %d %s left%s; %d moves are in flight"):format(m.id, d.replicas_left, d.replicas_total,
-    topic_kinds.of(m).replicas, bytes, m.outbound_moves)
+  return ("%s has %d of %s left%s; %s %s in flight"):format(m.id, d.replicas_left,
+    plural(d.replicas_total, topic_kinds.of(m).replica), bytes, plural(m.outbound_moves, "move"),
+    m.outbound_moves == 1 and "is" or "are")
 end
 
 local MEASURES = { delay = "delayed", avoid = "avoided", demote = "demoted", set_aside = "set aside" }
@@ -51,7 +52,7 @@ end
 
 -- Prints the cause of a member's condition, and when each measure of the liveness policy ends.
 local function show_condition(m)
-  local condition = conditions.of_member(m)
+  local condition = m.condition
   local state = condition.state:gsub("_", " ")
   local is_shown = condition.level == "info" or condition.state == "draining"
   for _, measure in ipairs(m.withheld and m.withheld.measures or {}) do
@@ -139,7 +140,7 @@ local ask = changes.asker(function(body, what, c, call)
   if body.would and (body.replicas or 0) > 0 then
     local kind = topic_kinds.of(topic_kinds.peek(c, path_of(call.args[1])))
     local size = body.bytes > 0 and ", " .. format_bytes(body.bytes) or ""
-    print(("  %d %s to move%s"):format(body.replicas, kind.replicas, size))
+    print(("  %s to move%s"):format(plural(body.replicas, kind.replica), size))
   end
 end)
 
@@ -246,6 +247,7 @@ return function(verb, kit)
 
   verb{
     name = "members get",
+    returns = "member",
     show = show_one,
     args = { "ID" },
     members_from = 1,
@@ -263,6 +265,7 @@ return function(verb, kit)
   verb{
     name = "members label",
     args = { "ID", "K=V[,K=V...]" },
+    returns = "member",
     members_from = 1,
     about = "Set labels; K without a value removes one",
     example = "veena members label b7 rack=r1,old",
@@ -281,6 +284,7 @@ return function(verb, kit)
   verb{
     name = "members cordon",
     args = { "ID" },
+    returns = "member",
     members_from = 1,
     about = "Stop giving a member partitions and leaderships",
     example = "veena members cordon b7",
@@ -298,6 +302,7 @@ return function(verb, kit)
   verb{
     name = "members uncordon",
     args = { "ID" },
+    returns = "member",
     members_from = 1,
     about = "Allow new partitions on a member again",
     example = "veena members uncordon b7",
@@ -312,6 +317,7 @@ return function(verb, kit)
     verb{
       name = name,
       args = { "ID" },
+      returns = "dry_run",
       members_from = 1,
       options = {
         { name = "allow-fewer-replicas", kind = "flag", help = "Drop the replicas that no other member can take" },
@@ -353,6 +359,7 @@ return function(verb, kit)
   verb{
     name = "members lost",
     args = { "ID" },
+    returns = "lost_member",
     members_from = 1,
     options = {
       { name = "accept-data-loss", kind = "flag", help = "Give up records that no other replica has" },
@@ -377,8 +384,9 @@ return function(verb, kit)
           or "declare %q lost? No data will be discarded."):format(id))
       end
       ask(c, call, "POST", path, body, "removing lost member " .. id, function(lost)
-        print(("declared %s lost: %d partitions recreated empty, %d replicas dropped, %d moves aborted"):format(id,
-          lost.unplaced, lost.replicas_dropped, lost.moves_ended))
+        print(("declared %s lost: %s recreated empty, %s dropped, %s aborted"):format(id,
+          plural(lost.unplaced, "partition"), plural(lost.replicas_dropped, "replica"),
+          plural(lost.moves_ended, "move")))
       end)
     end,
   }
@@ -386,6 +394,7 @@ return function(verb, kit)
   verb{
     name = "members admit",
     args = { "ID" },
+    returns = "dry_run",
     members_from = 1,
     options = {
       { name = "accept-data-loss", kind = "flag", help = "Give up records that no other replica has" },
@@ -408,6 +417,7 @@ return function(verb, kit)
     verb{
       name = name,
       args = { "ID" },
+      returns = "server_role",
       options = { DRY_RUN }, -- No `members_from`: such a server is not a member, and a worker may have its host's name.
       about = name == "forget" and "Alias for members forget" or "Remove a server that never registered",
       example = ("veena %s n4"):format(name),

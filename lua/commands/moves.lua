@@ -1,11 +1,14 @@
 -- Commands that list, start and abort moves, of replicated and unreplicated partitions alike.
 
+local cells = require "veena.records.cells"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local desired = require "veena.commands.desired_state"
-local format_bytes = require "veena.format_bytes"
+local format_bytes = require "veena.spec.format_bytes"
 local http = require "veena.http"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
+local plural = require "veena.spec.plural"
 
 local MOVES = "/v1/cluster/moves"
 
@@ -21,7 +24,7 @@ end
 ---@field phase string
 ---@field copied_bytes integer
 ---@field total_bytes integer
----@field remaining_bytes? integer absent if it is unknown, or if the leader is older than 0.8.0
+---@field remaining_bytes? integer absent if it is unknown
 ---@field copied_records? integer
 ---@field total_records? integer
 
@@ -55,10 +58,7 @@ end
 ---@param bytes integer 0 if brokers report no sizes
 ---@return string
 local function format_backlog(count, noun, bytes)
-  local text = ("%d %s"):format(count, noun)
-  if count ~= 1 then
-    text = text .. "s"
-  end
+  local text = plural(count, noun)
   if bytes > 0 then
     text = ("%s (%s)"):format(text, format_bytes(bytes))
   end
@@ -108,23 +108,41 @@ local function show_limits(moves)
   end
 end
 
+---A shard's move copies nothing, so its warm-up stands for its progress.
+---@param m table a move
+---@return veena.MoveProgress?
+local function read_progress(m)
+  if rawget(m, "warming_s") then
+    return { phase = "warming", copied_bytes = 0, total_bytes = 0 }
+  end
+  return rawget(m, "progress")
+end
+
+local PIPED = kinds.columns("move", {
+  { name = "partition", show = function(partition, m) return m.topic .. "/" .. partition end },
+  { name = "from" },
+  { name = "from_status", title = "" },
+  { name = "to" },
+  { name = "to_status", title = "" },
+  { name = "progress", read = read_progress, show = format_progress },
+  { name = "blocked" },
+  { name = "kind", read = function(m) return rawget(m, "kind") or "owner" end },
+  { name = "size", read = function(m) return find_size(m.progress) end, show = format_bytes },
+  cells.renamed("idle", "idle_s", output.age_s),
+})
+
+-- Scripts read the piped table, so only a terminal gets the causes and the queue.
+local ON_TERMINAL = { table.unpack(PIPED) }
+table.insert(ON_TERMINAL, { name = "cause", placeholder = "unknown" })
+
 local function show_moves(body)
-  local titles = { "PARTITION", "FROM", "", "TO", "", "PROGRESS", "BLOCKED", "KIND", "SIZE", "IDLE" }
+  local columns = PIPED
   local spare = { 9, 10 }
-  local rows = {}
-  for i, m in ipairs(body.moves) do
-    local size = find_size(m.progress)
-    rows[i] = { m.topic .. "/" .. m.partition, m.from, m.from_status, m.to, m.to_status, format_progress(m.progress),
-      m.blocked, m.kind or "owner", size and format_bytes(size), m.idle_s and output.age_s(m.idle_s) }
-  end
-  -- Scripts read the piped table, so only a terminal gets the causes and the queue.
   if output.is_for_terminal() then
-    table.insert(titles, "CAUSE")
+    columns = ON_TERMINAL
     spare = { 8, 9, 10 }
-    for i, m in ipairs(body.moves) do
-      rows[i][#titles] = m.cause or "unknown"
-    end
   end
+  local titles, rows = cells.table(columns, body.moves)
   output.table(titles, rows, spare)
   for _, m in ipairs(body.moves) do
     if m.way_out then
@@ -135,9 +153,9 @@ local function show_moves(body)
     show_limits(body.moves)
   end
   if body.more then
-    print(("showing the first %d moves"):format(#body.moves))
+    print("showing the first " .. plural(#body.moves, "move"))
   end
-  if body.queue and output.is_for_terminal() then -- A leader older than 0.7.0 sends none.
+  if body.queue and output.is_for_terminal() then
     print()
     show_queue(body.queue)
   end
@@ -169,7 +187,7 @@ local function describe_assignment(a)
   if a.target_id then
     return ("is moving from %s to %s"):format(a.owner_id, a.target_id)
   end
-  return "stays on " .. (holders[1] and table.concat(holders, ", ") or a.owner_id)
+  return "is on " .. (holders[1] and table.concat(holders, ", ") or a.owner_id)
 end
 
 local function run_set(c, call)
@@ -190,7 +208,8 @@ local function abort_all(c, call, confirm)
     confirm(call, "abort all moves in flight?")
   end
   ask(c, call, "POST", MOVES .. "/abort", {}, "aborting all moves", function(body)
-    print(("aborted %d moves%s"):format(#body.moves, body.more and "; more remain, so run the command again" or ""))
+    print(("aborted %s%s"):format(plural(#body.moves, "move"),
+      body.more and "; more remain, so run the command again" or ""))
   end)
 end
 
@@ -209,6 +228,7 @@ return function(verb, kit)
   verb{
     name = "moves list",
     alias = "moves",
+    returns = "move_list",
     rows = "moves",
     about = "List moves in flight",
     example = "veena moves",
@@ -221,6 +241,7 @@ return function(verb, kit)
   verb{
     name = "moves set",
     args = { "TOPIC/P", "ID" },
+    returns = "assignment",
     members_from = 2,
     options = {
       { name = "from", kind = "text", is_member = true,
@@ -239,6 +260,7 @@ return function(verb, kit)
   verb{
     name = "moves abort",
     args = { "[TOPIC/P]" },
+    returns = "aborted_move|move_list",
     options = { { name = "all", kind = "flag", help = "Abort all moves" }, changes.DRY_RUN },
     about = "Abort a move; the source keeps the partition",
     example = "veena moves abort orders/3",

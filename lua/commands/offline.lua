@@ -1,11 +1,11 @@
 -- The verbs that work on files of a node that does not run: from Narad's bbolt file, and back to it.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local json = require "veena.json"
 local offline = require "veena.offline"
-local output = require "veena.output"
+local output = require "veena.text.output"
 
 local function need_data(call)
   local dir = call.options.data
@@ -107,7 +107,8 @@ local function show_export(r)
   end
   output.table({ "BUCKET", "RECORDS" }, rows)
   if r.clamped_reports > 0 then
-    lines("%d members report entry types that Narad lacks; exported as supporting 37", r.clamped_reports)
+    lines("%d %s entry types that Narad lacks; exported as supporting 37", r.clamped_reports,
+      r.clamped_reports == 1 and "member reports" or "members report")
   end
   lines("index %d, term %d, from %s", r.index, r.term, r.source)
   lines("voters: %s", r.voters[1] and table.concat(r.voters, " ") or "none")

@@ -1,14 +1,13 @@
 -- The commands that show where partitions are, and change their leaders.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local conditions = require "veena.conditions"
 local desired = require "veena.commands.desired_state"
 local http = require "veena.http"
 local json = require "veena.json"
-local output = require "veena.output"
-local terminal = require "veena.terminal"
+local output = require "veena.text.output"
+local terminal = require "veena.text.terminal"
 
 local topic_path = client.topic_path
 
@@ -50,6 +49,7 @@ end
 local leader = {
   name = "leader",
   args = { "TOPIC/P", "[ID]" },
+  returns = "assignment",
   options = {
     { name = "unclean", kind = "flag", help = "Allow an out-of-sync replica, losing the records it lacks" },
     changes.DRY_RUN,
@@ -93,6 +93,7 @@ end
 local elect = {
   name = "elect",
   args = { "[TOPIC/P]" },
+  returns = "assignment",
   options = {
     { name = "all", kind = "flag", help = "Preview and elect every partition that waits for a leader" },
     { name = "accept-data-loss", kind = "flag", help = "With --all, elect even where a missing replica may be ahead" },
@@ -123,6 +124,7 @@ local elect = {
 local confirm = {
   name = "confirm",
   args = { "TOPIC[/P]" },
+  returns = "partition_confirmation",
   options = {
     { name = "id", kind = "text", help = "Topic id to check" },
     { name = "member", kind = "text", help = "Check whether this member must keep the partition" },
@@ -164,7 +166,7 @@ local function keep_condition(state, take)
   return function(page)
     local kept = json.array{}
     for _, a in ipairs(page.assignments) do
-      if conditions.of_partition(a).state == state then
+      if a.condition.state == state then
         table.insert(kept, a)
       end
     end
@@ -253,6 +255,7 @@ end
 
 local list = {
   name = "assignments",
+  returns = "assignment[]",
   names = "many",
   show = show_assignments,
   args = { "[TOPIC[/P]]" },

@@ -1,19 +1,22 @@
 -- The verbs of whoever writes policies: specs, the checker, a decision as a spec. Most need no server.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
-local files = require "veena.files"
+local command_line = require "veena.text.command_line"
+local files = require "veena.client.files"
 local folder = require "veena.policy.folder"
+local forks = require "veena.forks"
 local http = require "veena.http"
 local json = require "veena.json"
-local literal = require "veena.literal"
-local output = require "veena.output"
+local literal = require "veena.text.literal"
+local loading = require "veena.policy.loading"
+local output = require "veena.text.output"
 local results = require "veena.commands.policy_results"
 local period = require "veena.replay.period"
 local spec = require "veena.spec"
+local stored = require "veena.policy.stored"
 local term = require "veena.term"
-local terminal = require "veena.terminal"
+local terminal = require "veena.text.terminal"
 local testing = require "veena.commands.policy_test"
 local warnings = require "veena.spec.warnings"
 
@@ -29,11 +32,18 @@ local function try(f, ...)
   return result
 end
 
+local function refuse_unloadable(problems)
+  if problems[1] then
+    client.fail(EXIT.FAILED, (table.concat(problems, "\n"):gsub("[^\n]+", output.clean)))
+  end
+end
+
 local function read_policies(words)
   local read, policies = folder.require_policies(folder.read_arguments(words)), {}
   for _, text in ipairs(read.warnings) do
     io.stderr:write("warning: ", output.clean(text), "\n")
   end
+  refuse_unloadable(loading.list_problems(read.texts))
   for kind, text in pairs(read.texts) do
     policies[kind] = try(spec.policy, text)
   end
@@ -41,7 +51,6 @@ local function read_policies(words)
     policies[i] = try(spec.policy, text)
   end
   if read.dir and policies.schema and (next(policies) ~= "schema" or next(policies, "schema")) then
-    try(spec.functions, policies.schema, spec.kinds.schema.fn)
     policies.schema = nil
     io.stderr:write("note: schema.lua loads, but only a spec can check what it decides\n")
   end
@@ -79,11 +88,21 @@ local function show_found(failure)
   io.stdout:flush()
 end
 
-local function check(_, call)
+local function check_active(c, call)
+  refuse_unloadable(loading.list_active_problems(stored.read_active(c)))
+  print(call.global.json and json.encode{ ok = true } or "every active policy loads")
+end
+
+local function check(c, call)
   local o = call.options
+  if (call.args[1] ~= nil) == (o.active == true) then
+    client.fail(EXIT.USAGE, "policy check: specify either a folder or files, or --active")
+  elseif o.active then
+    return check_active(c, call)
+  end
   local r = try(spec.check, read_policies(call.args), { seed = o.seed, clusters = o.clusters, properties = o.property,
     all = o.all, strict = o.strict, found = not call.global.json and show_found,
-    progress = term.width() and show_progress })
+    progress = term.width() and show_progress, fork = forks.start })
   io.stderr:write(term.width() and CLEAR_LINE or "")
   if call.global.json then
     json.array(r.failures)
@@ -162,8 +181,7 @@ local function policies_of(c, decision)
     texts.placement = (placement.params or try(spec.fields, spec.policy(placement)).allowed) and placement or nil
   end
   if texts.placement or decision.kind == "rebalance" or decision.kind == "failover" then
-    local is_known, versions = pcall(history_of, "layout") -- An older server has no layout.
-    local version = is_known and version_at(versions, decision.at) or 0
+    local version = version_at(history_of("layout"), decision.at)
     texts.layout = version > 0 and text_of("layout", version) or nil
   end
   return texts
@@ -283,7 +301,7 @@ local function keep(dir, name, source)
   if not files.exists(file) then
     files.write(file, source)
     print(file)
-  elseif files.read(file) ~= source then
+  elseif files.read_bytes(file) ~= source then
     print(file .. " differs from the policy that made the decision; not overwriting it")
   end
 end
@@ -330,8 +348,9 @@ return function(verb)
 
   verb{
     name = "policy check",
-    args = { "DIR|FILE..." },
+    args = { "[DIR|FILE...]" },
     options = {
+      { name = "active", kind = "flag", help = "Only check that this release can load the cluster's active policies" },
       { name = "seed", kind = "integer", help = "Seed of the first cluster; default 1" },
       { name = "clusters", kind = "integer", help = "Number of clusters; default 200" },
       { name = "property", kind = "list", help = "Check only this property; repeatable" },

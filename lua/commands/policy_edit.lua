@@ -2,16 +2,16 @@
 --
 -- The draft is a file that is removed only after the push, so no failure loses the edit.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 local directory = require "veena.directory"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local folder = require "veena.policy.folder"
 local json = require "veena.json"
 local measures = require "veena.policy.measures"
-local question = require "veena.question"
+local question = require "veena.text.question"
 local results = require "veena.commands.policy_results"
 local review = require "veena.commands.policy_review"
 local stored = require "veena.policy.stored"
@@ -140,7 +140,7 @@ local function run(c, call)
     files.write(draft.path, active.source)
   end
   local ok, problem = pcall(edit, c, call, draft, active)
-  if not given and (draft.is_done or select(2, pcall(files.read, draft.path)) == active.source) then
+  if not given and (draft.is_done or select(2, pcall(files.read_bytes, draft.path)) == active.source) then
     os.remove(draft.path)
   elseif not draft.is_done then
     local has_newest, _, newest = pcall(read_active, c, kind)
@@ -160,6 +160,7 @@ end
 return {
   name = "policy edit",
   args = { "KIND", "[FILE]" },
+  returns = "policy_change",
   options = {
     { name = "note", kind = "text", help = "Note to record in the policy history" },
     { name = "over", kind = "integer", help = "Push only if this is still the newest version; 0 for none" },

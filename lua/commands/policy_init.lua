@@ -1,9 +1,9 @@
 -- `veena policy init`: write working policies, their specs, definitions for editors and linters, and a CI script.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
-local files = require "veena.files"
+local command_line = require "veena.text.command_line"
+local files = require "veena.client.files"
 local json = require "veena.json"
 local texts = require "veena.policy.texts"
 
@@ -204,7 +204,7 @@ local EXAMPLES = { ["layout.lua"] = LAYOUT, ["layout_spec.lua"] = LAYOUT_SPEC, [
   ["placement_spec.lua"] = PLACEMENT_SPEC }
 local TOOLS = { [".luacheckrc"] = LUACHECK, [".luarc.json"] = LUARC, ["ci.sh"] = CI, [".gitignore"] = "lcov.info\n",
   [".gitattributes"] = "ci.sh text eol=lf\n" }
-local DEFINITIONS = { "veena.goal_types", "veena.policy.types.policies", "veena.policy.types.liveness",
+local DEFINITIONS = { "veena.policy.goal_types", "veena.policy.types.policies", "veena.policy.types.liveness",
   "veena.policy.types.rebalance", "veena.policy.types.kit" }
 
 -- Returns the contents by path. The examples need a folder without them, the user's own settings for tools stay, and

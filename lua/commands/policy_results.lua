@@ -1,12 +1,16 @@
 -- Show the outcome of a command that makes new versions of policies.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local changes = require "veena.commands.dry_run"
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 local json = require "veena.json"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
 
 local results = {}
+
+kinds.declare("policy_record", { fields = "unchanged adopted withdrawn" })
+kinds.declare("policy_change", { fields = "unchanged", inner = function(result) return result.params end })
 
 ---Prints the new version of each policy, and the one command that undoes them all.
 ---@param result table the response to a push

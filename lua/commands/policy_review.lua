@@ -3,19 +3,20 @@
 -- broken. New sources are also tried on random clusters, and a liveness policy on members with each kind of fault.
 -- If there are warnings, the active policies get the same review, which shows those that the change has not caused.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local advice = require "veena.spec.advice"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local faults = require "veena.spec.faults"
 local findings = require "veena.policy.findings"
 local progress = require "veena.progress"
+local shared = require "veena.spec.review"
 local simulate = require "veena.commands.simulate"
 local simulate_report = require "veena.commands.simulate_report"
 local spec = require "veena.spec"
 local stored = require "veena.policy.stored"
 local term = require "veena.term"
-local terminal = require "veena.terminal"
+local terminal = require "veena.text.terminal"
 local texts = require "veena.policy.texts"
 local trials = require "veena.commands.policy_trials"
 local verdicts = require "veena.commands.verdicts"
@@ -23,10 +24,8 @@ local warnings = require "veena.spec.warnings"
 
 local review = {}
 
-local CLUSTERS = 30 -- random ones to check; `veena policy check` does more
 local REPORT_S, POLL_S = 75, 3 -- Brokers report their load at least every 60 s.
 local ADVISORY_S = 5 -- for each step of the review, so that an urgent push or rollback is not held up
-local OUT_OF_TIME = { message = "out of time" }
 
 review.NO_CHECK = { name = "no-check", kind = "flag", help = "Skip the test on random clusters" }
 review.STRICT = { name = "strict", kind = "flag", help = "Change nothing and exit with 1 on a new warning" }
@@ -51,27 +50,6 @@ function review.restart_clock(call)
   end
 end
 
--- Random clusters get the tags and labels of the real one, so that the policy's rules are reached.
-local function list_hints(cluster)
-  local function add(values, map)
-    for name, value in pairs(map) do
-      values[name] = values[name] or {}
-      if #values[name] < 4 and not values[name]["=" .. value] then
-        table.insert(values[name], value)
-        values[name]["=" .. value] = true
-      end
-    end
-  end
-  local hints = { tags = {}, labels = {} }
-  for _, m in ipairs(cluster:members()) do
-    add(hints.tags, m.tags)
-  end
-  for topic in cluster:topics() do
-    add(hints.labels, topic.labels)
-  end
-  return { tags = next(hints.tags) and hints.tags or nil, labels = next(hints.labels) and hints.labels or nil }
-end
-
 ---@param change veena.PolicyChange
 ---@return veena.Findings
 local function begin_findings(change)
@@ -86,37 +64,22 @@ end
 
 -- Tests the new policies together on random clusters, and raises the first violation. Returns the number of clusters.
 local function check(call, change, policies, cluster, found, limit_s)
-  local checked, deadline = {}, term.monotonic() + limit_s
+  local checked = {}
   for kind in pairs(not call.options["no-check"] and change.candidates or {}) do
     checked[kind] = kind ~= "schema" and policies[kind] or nil
   end
   if not next(checked) then
     return 0
   end
-  local ran = 0
-  local function show_progress(count)
-    ran = count
-    progress.show(ran, CLUSTERS)
-    if ran < CLUSTERS and term.monotonic() > deadline then
-      error(OUT_OF_TIME)
-    end
-  end
   progress.begin("checking", "clusters")
-  local is_done, r = pcall(spec.check, checked,
-    { clusters = CLUSTERS, hints = list_hints(cluster), may_be_uncalled = true, progress = show_progress })
-  progress.finish()
-  if r == OUT_OF_TIME then
-    return ran
-  elseif not is_done then
-    simulate.try(error, r, 0)
+  ---@type veena.RandomCheck
+  local result = simulate.try(shared.check, checked, shared.list_hints(cluster), spec.now_ms() + 1000 * limit_s,
+    progress.show)
+  found:warn(result.warnings)
+  if result.failure then
+    error({ exit = EXIT.FAILED, message = result.failure .. "\n--no-check skips this test", is_finding = true })
   end
-  found:warn(warnings.read(r))
-  if not r.ok then
-    local text = "on a random cluster, it is not true that %s:\n%s\n--no-check skips this test"
-    error({ exit = EXIT.FAILED, message = text:format(r.failures[1].about, r.failures[1].message),
-      is_finding = true })
-  end
-  return ran
+  return result.clusters
 end
 
 local function changes_kind(change, kind)
@@ -275,19 +238,14 @@ local function show_effect(call, change, cluster, policies, groups, found, limit
   if has_effect(report) then
     show_on_stderr(call, found, simulate_report.show_moves, report, false, true)
   end
-  found:warn(advice.after_simulation(policies, report))
+  found:warn(shared.evaluate_simulation(policies, report))
   if ending.converged and ending.after.violations[1] then
     found:add_cases(select(2, simulate.try_with_progress("auditing", spec.audit, policies, later or final, true)))
-  end
-  if ending.converged and ending.after.site_violations > report.before.site_violations then
-    found:warn{ warnings.new("fewer_sites",
-      { count = ending.after.site_violations, count_now = report.before.site_violations }) }
   end
   if not ending.converged then
     -- Two runs that did not come to rest cannot be compared, so the active policies excuse only themselves.
     local warn = change.is_unchanged and limit_s == math.huge and found.warn or found.object
-    warn(found, { "the review ended before the cluster came to rest, so more may move; " ..
-      "`veena simulate` has no time limit" })
+    warn(found, { shared.NOT_AT_REST })
   end
 end
 
@@ -356,16 +314,12 @@ local function run_steps(c, call, change, steps, found)
   end
 end
 
----A policy that names absent or ineligible members passes the leader's test, and then leaves the next topic unplaced.
 ---@param c table
 ---@param text veena.PolicyText? a placement policy
 ---@param where? veena.Trials by default on the leader
 ---@return veena.Warning?
 function review.warn_of_refusals(c, text, where)
-  local r = text and client.try((where or trials.on_leader(c)).place, text)
-  if r and #r.intents == 0 and r.refused[1] then
-    return warnings.new("placements_refused", { refusal = r.refused[1].code })
-  end
+  return shared.evaluate_placement(text and (client.try((where or trials.on_leader(c)).place, text)))
 end
 
 -- Returns the warnings that the same review gives the policies that the change replaces.
@@ -383,7 +337,7 @@ local function review_active(c, call, change, steps)
         { source = text.source, lib = next(text.lib or {}) and text.lib or nil })
       found:warn(warnings.read(dry and dry.would and dry.intents[1] or nil))
       found:warn{ review.warn_of_refusals(c, kind == "placement" and text or nil, where) }
-      candidates[kind] = { source = text.source, name = text.name, lib = text.lib, engine = text.engine,
+      candidates[kind] = { source = text.source, name = text.name, lib = text.lib,
         tolerates_errors = not new or new.tolerates_errors }
     end
   end

@@ -1,13 +1,13 @@
 -- `veena policy rollback` returns one policy to an earlier version. `veena policy undo` reverses one whole push.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 local deploys = require "veena.policy.deploys"
 local json = require "veena.json"
 local measures = require "veena.policy.measures"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local review = require "veena.commands.policy_review"
 local stored = require "veena.policy.stored"
 local texts = require "veena.policy.texts"
@@ -176,6 +176,7 @@ end
 commands.rollback = {
   name = "policy rollback",
   args = { "KIND", "[VERSION]" },
+  returns = "policy_change",
   options = { NOTE, changes.DRY_RUN, { name = "file", kind = "flag", help = "Return to the file or built-in policy" } },
   about = "Activate an older version of one policy; default: the previous one",
   example = "veena policy rollback placement",
@@ -240,37 +241,7 @@ local function plan_undo(c, number)
   return steps
 end
 
-local function is_unknown_route(failure)
-  local status = failure.answer and failure.answer.status
-  return status == 405 or failure.code == "no_such_path" or failure.code == "held_back"
-end
-
--- A leader before 0.6.0 rolls back one policy per request. Each request is still conditional.
----@param steps veena.UndoStep[]
-local function send_one_by_one(c, steps, note, is_dry)
-  local merged = { would = is_dry or nil, reasons = is_dry and json.array{} or nil }
-  local field = is_dry and "intents" or "policies"
-  merged[field] = json.array{}
-  for i, step in ipairs(steps) do
-    local method, path, body = build_request(step.kind, step.version, note)
-    local conditional = c:if_match(('"%016x"'):format(step.newest.version))
-    local result, failure = client.try(c.call, conditional, method, is_dry and with_dry_run(path) or path, body)
-    if failure and i > 1 and not is_dry then
-      failure.message = ("%s; %d of %d policies were rolled back, so roll back %s and the rest with " ..
-        "`veena policy rollback`"):format(failure.message, i - 1, #steps, step.kind)
-    end
-    if not result then
-      error(failure, 0)
-    elseif result.would == false then
-      return result
-    end
-    table.insert(merged[field], result[field][1])
-    merged.version, merged.settings = result.version, result.settings or merged.settings
-  end
-  return merged
-end
-
--- A PUT, an older command or --force can repeat a version. Its undo must not pass for the end of a bad policy.
+-- A PUT or --force can repeat a version. Its undo must not pass for the end of a bad policy.
 ---@param steps veena.UndoStep[]
 local function refuse_repeat(steps, number)
   for _, step in ipairs(steps) do
@@ -298,13 +269,7 @@ local function run_undo(c, call)
     return report_unchanged(call, { version = body.expected_version, policies = current },
       ("version %d is already undone"):format(number))
   end
-  local dry, failure = client.try(c.call, c, "POST", with_dry_run(ROLLBACK), body)
-  if failure and not is_unknown_route(failure) then
-    error(failure, 0)
-  elseif failure and steps[2] then
-    change.warnings = { "a server runs an older release, so the policies are restored one after the other" }
-  end
-  local result = dry or send_one_by_one(c, steps, body.note, true)
+  local result = c:call("POST", with_dry_run(ROLLBACK), body)
   if result.would then
     for _, intent in ipairs(result.intents) do
       change.settings = intent.settings or change.settings
@@ -315,7 +280,7 @@ local function run_undo(c, call)
     review.advise(c, call, change, "undo it anyway?")
   end
   if not call.options["dry-run"] then
-    result = dry and c:call("POST", ROLLBACK, body) or send_one_by_one(c, steps, body.note, false)
+    result = c:call("POST", ROLLBACK, body)
   end
   output.answer(call, result, { body = json.encode(result) .. "\n" }, function()
     if call.options["dry-run"] then
@@ -332,6 +297,7 @@ end
 commands.undo = {
   name = "policy undo",
   args = { "VERSION" },
+  returns = "policy_change",
   options = { NOTE, changes.DRY_RUN },
   about = "Atomically restore every policy that a push changed",
   example = "veena policy undo 7",

@@ -1,12 +1,12 @@
 -- `veena policy set`: review a change of parameters, and make no version that equals the active one.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local format = require "veena.dump.format"
 local json = require "veena.json"
 local measures = require "veena.policy.measures"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local results = require "veena.commands.policy_results"
 local review = require "veena.commands.policy_review"
 local spec = require "veena.spec"
@@ -15,17 +15,22 @@ local term = require "veena.term"
 local texts = require "veena.policy.texts"
 local warnings = require "veena.spec.warnings"
 
+local ORIGINS = { setting = "cluster setting", placement_override = "override of placement",
+  placement_source = "source of placement" }
+
 local function show_params(result)
   local rows = {}
+  local origins = result.origins or {}
   for _, name in ipairs(texts.sorted_keys(result.params)) do
-    table.insert(rows, { name, json.encode(result.params[name]) })
+    table.insert(rows, { name, json.encode(result.params[name]), ORIGINS[origins[name]] or origins[name] })
   end
-  output.table({ "PARAMETER", "VALUE" }, rows)
+  output.table({ "PARAMETER", "VALUE", "FROM" }, rows)
   changes.show_settings(result)
   results.show_versions(result)
 end
 
--- Returns the values as they were typed, and as JSON values. A parameter that is a string stays one: zone=1 is "1".
+-- Returns the values as they were typed, as JSON values, and those now in effect. A parameter that is a string stays
+-- one: zone=1 is "1".
 local function read_params(c, call)
   local typed, params = {}, {}
   for i = 2, #call.args do
@@ -44,7 +49,7 @@ local function read_params(c, call)
       params[name] = value
     end
   end
-  return typed, params
+  return typed, params, current
 end
 
 -- Returns the number of the active version, if it was pushed and already has these overrides.
@@ -68,7 +73,7 @@ end
 local function run_set(c, call)
   local kind, path = call.args[1], stored.path(call.args[1])
   local dry_path = client.path(path, { dry_run = "true" })
-  local typed, params = read_params(c, call)
+  local typed, params, current = read_params(c, call)
   local body = { params = params, note = call.options.note, expected_version = call.options.over }
   local dry, version, intent
   if next(params) then
@@ -76,7 +81,7 @@ local function run_set(c, call)
     dry = c:call("PATCH", dry_path, version and { params = params } or body)
     intent = dry.would and dry.intents[1] or nil
   end
-  local is_unchanged = version and intent and not intent.settings
+  local is_unchanged = version and intent and format.equal(intent.params, current)
   if intent then
     local reported = warnings.read(intent)
     results.show_reported(call, reported)
@@ -86,8 +91,8 @@ local function run_set(c, call)
   if call.options["dry-run"] then
     return results.finish_dry_run(call, dry or c:call("PATCH", dry_path, body), "the change", is_unchanged)
   elseif intent and is_unchanged then
-    results.respond(call, { version = version, unchanged = true, params = intent.params, warnings = intent.warnings,
-      warning_details = intent.warning_details,
+    results.respond(call, { version = version, unchanged = true, params = intent.params, origins = intent.origins,
+      belongs_to = intent.belongs_to, warnings = intent.warnings, warning_details = intent.warning_details,
       policies = { { kind = kind, version = version, source = "pushed", unchanged = true } } }, show_params)
   else
     local result, response = c:call("PATCH", path, body)
@@ -101,6 +106,7 @@ end
 return {
   name = "policy set",
   args = { "KIND", "[NAME=VALUE...]" },
+  returns = "policy_change",
   options = { { name = "note", kind = "text", help = "Note to record in the policy history" },
     changes.DRY_RUN, review.STRICT,
     { name = "over", kind = "integer", help = "Only if this version is still the newest" } },

@@ -1,14 +1,15 @@
 -- `veena policy test` runs a folder's specs with busted. `veena policy env` lets users run busted themselves.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
 local coverage = require "veena.policy.coverage"
 local directory = require "veena.directory"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local folder = require "veena.policy.folder"
-local output = require "veena.output"
+local fs = require "veena.fs"
+local output = require "veena.text.output"
 local runner = require "veena.policy.runner"
-local terminal = require "veena.terminal"
+local terminal = require "veena.text.terminal"
 
 local commands = {}
 
@@ -47,8 +48,8 @@ end
 
 -- Returns the nearest folder with a policy above a directory of specs, or else that directory.
 local function find_enclosing_folder(dir)
-  local pipe <close> = assert(io.popen(("realpath -- %s"):format(files.quoted(dir))))
-  local real, relative = pipe:read("l") or "/", dir
+  local real = fs.resolve(dir) or "/"
+  local relative = dir
   while not has_policy(real) do
     if real == "/" then
       return dir

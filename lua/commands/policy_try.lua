@@ -1,12 +1,13 @@
 -- `veena policy try`: run a policy once on the live cluster, without any effect.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local directory = require "veena.directory"
 local fanout = require "veena.commands.children_and_schemas"
 local folder = require "veena.policy.folder"
-local output = require "veena.output"
+local output = require "veena.text.output"
+local plural = require "veena.spec.plural"
 local results = require "veena.commands.policy_results"
 local push = require "veena.commands.policy_push"
 local review = require "veena.commands.policy_review"
@@ -64,9 +65,9 @@ local function show(kind, r)
   for _, line in ipairs(r.logs) do
     print("log: " .. output.clean(line))
   end
-  print(("%s; %d intents, %d refused, %d instructions, %d ms: nothing was changed"):format(
-    summary[1] and output.clean(table.concat(summary, ": ")) or "no reason given", #r.intents, #r.refused,
-    r.instructions, r.ms))
+  print(("%s; %s, %d refused, %d instructions, %d ms: nothing was changed"):format(
+    summary[1] and output.clean(table.concat(summary, ": ")) or "no reason given", plural(#r.intents, "intent"),
+    #r.refused, r.instructions, r.ms))
 end
 
 local function read_options(o)
@@ -137,20 +138,14 @@ local function send(c, call, kind, body)
 end
 
 -- The layout and the policies that follow it affect each other, so those of one folder run together.
-local function add_sources(c, body, kind, read)
+local function add_sources(body, kind, read)
   local own, others = read.texts[kind], {}
   for name, text in pairs(COOPERATING[kind] and read.texts or {}) do
     others[name] = name ~= kind and COOPERATING[name] and text.source or nil
   end
   body.source, body.lib = own and own.source, own and own.lib
   if next(others) then
-    local _, failure = client.try(c.call, c, "POST", stored.path(kind, "try"), { kinds = {}, show_params = true })
-    if failure and failure.answer and failure.answer.status == 400 then
-      table.insert(read.warnings, ("the leader runs an older release, so the trial used only the folder's %s policy")
-        :format(kind))
-    else
-      body.kinds, body.lib = others, read.lib
-    end
+    body.kinds, body.lib = others, read.lib
   end
 end
 
@@ -160,9 +155,10 @@ local function run(c, call)
   local body, o = read_options(call.options), call.options
   if not kind then
     o["dry-run"] = true
+    call.returns = "policy_change"
     return push.run(c, call)
   elseif read then
-    add_sources(c, body, kind, read)
+    add_sources(body, kind, read)
   end
   send(c, call, kind, body)
   if read then
@@ -175,6 +171,7 @@ end
 trial.command = {
   name = "policy try",
   args = { "KIND|DIR", "[FILE...]" },
+  returns = "policy_trial",
   options = {
     { name = "topic", kind = "text", help = "Topic to use; it need not exist" },
     { name = "partitions", kind = "integer", help = "Assume this partition count" },

@@ -1,11 +1,13 @@
 -- `veena recovery`: reconcile a restored cluster with its brokers, and lift the recovery hold.
 
-local command_line = require "veena.command_line"
+local cells = require "veena.records.cells"
+local command_line = require "veena.text.command_line"
 local dry_run = require "veena.commands.dry_run"
 local client = require "veena.client"
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local json = require "veena.json"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
 local tables = require "veena.commands.recovery_tables"
 local term = require "veena.term"
 
@@ -25,14 +27,9 @@ local REASONS = {
   operator = "no deletion is confirmed",
 }
 
--- The route reports an operator's hold as "load", because older clients know only three reasons.
+-- The route reports an operator's hold as "load", with `all_deletions`.
 local function reason_of(report)
   return report.reason == "load" and report.all_deletions and "operator" or report.reason
-end
-
--- The members that have not reported, and whose records `finish` would give up.
-local function members_at_risk(report)
-  return report.members_at_risk or report.waiting_for
 end
 
 local function show_plan(report)
@@ -42,10 +39,11 @@ local function show_plan(report)
     print(("%d partition(s) would stop until their brokers have reported again"):format(report.held_again))
   end
   tables.show_settings(report)
+  tables.show_stateless(report)
   tables.show_deletable(report)
-  if #members_at_risk(report) > 0 then
+  if #report.members_at_risk > 0 then
     print("newer data may be truncated or deleted on members that have not reported: " ..
-      table.concat(members_at_risk(report), " "))
+      table.concat(report.members_at_risk, " "))
   end
 end
 
@@ -76,7 +74,12 @@ local function describe_missing(report)
 end
 
 local function last_step(report)
-  local first = (report.setting_count or 0) > 0 and "check the settings below; then " or ""
+  local first = ""
+  if (report.setting_count or 0) > 0 then
+    first = "check the settings below; then "
+  elseif report.stateless_topics or report.missing_topics then
+    first = "check the stateless topics below; then "
+  end
   if report.at_risk == 0 then
     return first .. "run `veena recovery finish`"
   end
@@ -106,7 +109,7 @@ end
 ---@return string
 local function undo_step(report)
   local undo = "undo a delete with `veena topics undelete TOPIC`"
-  if #members_at_risk(report) == 0 then
+  if #report.members_at_risk == 0 then
     return ("%s, or %s"):format(undo, last_step(report))
   end
   return ("wait for those members; then %s, or run `veena recovery finish`; if a member cannot report, use "
@@ -119,7 +122,7 @@ end
 local function awaits_only_logs(report)
   local counts = report.counts
   local pending = report.held + (counts.new_topic or 0) + (counts.new_partition or 0) + (counts.recreated or 0)
-  return (report.would_start_empty or 0) >= pending
+  return report.would_start_empty >= pending
 end
 
 -- Returns the step for brokers that cannot report because they are refused, or nil. Starting them would not help, and
@@ -156,12 +159,14 @@ local function outdated_step(report)
   end
 end
 
+local ROLLBACK_STEP = "stop the servers and run `veena recover`; if they were never reset, stop or correct the "
+  .. "witnesses, and run `veena recovery finish --accept-data-loss`"
+
 local function next_step(report)
   local counts, reason = report.counts, reason_of(report)
   local absent_step, refused_step = absent_member_step(report), refusal_step(report)
   if reason == "rollback" then
-    return "stop the servers and run `veena recover`; if they were never reset, stop or correct the witnesses, and "
-      .. "run `veena recovery finish --accept-data-loss`"
+    return ROLLBACK_STEP
   elseif refused_step then
     return refused_step
   elseif reason == "load" and report.at_risk + report.difference_count == 0 then
@@ -184,7 +189,7 @@ local function next_step(report)
     return absent_step
   elseif reason == "operator" and (counts.stale or #report.waiting_for > 0) then
     return undo_step(report)
-  elseif #members_at_risk(report) > 0 then
+  elseif #report.members_at_risk > 0 then
     return "wait for those members; if they cannot report, run `veena recovery finish --accept-data-loss`"
   end
   return last_step(report)
@@ -241,7 +246,7 @@ local function find_blocked_servers(c)
     local response = server:exchange("GET", "/readyz")
     local body = response and json.decode(response.body)
     if type(body) == "table" and body.blocked then
-      table.insert(blocked, { url = url, message = (body.error:gsub("^metastore: node is not ready: ", "")) })
+      table.insert(blocked, { url = url, message = body.reason or body.error })
     end
   end
   return blocked
@@ -264,22 +269,34 @@ local function fetch_status(c, topic, blocked)
   error(result, 0)
 end
 
+kinds.declare("server_problem", { fields = "server url message" })
+kinds.declare("recovery", { fields = "refused_by_followers:server_problem[] blocked_servers:server_problem[]" })
+
+local HOLD = kinds.columns("recovery", {
+  { name = "hold", read = function(report) return report.active and REASONS[reason_of(report)] or nil end },
+  { name = "held", show = function(count) return count .. " partition(s)" end },
+  { name = "waiting_for", show = function(ids) return table.concat(ids, " ") end },
+  { name = "next", read = function(report) return report.active and next_step(report) or nil end },
+})
+
 local function show_status(report)
   for _, server in ipairs(report.blocked_servers or {}) do
     print(output.clean(("%s: %s"):format(server.url, server.message)))
   end
   if not report.active then
     print("no recovery hold is active")
+    if report.witnesses then
+      print("these brokers report a rollback, and get no lease; " .. ROLLBACK_STEP)
+      show_witnesses(report.witnesses)
+    end
     return show_refusals(report)
   end
-  output.facts{
-    { "hold", REASONS[reason_of(report)] }, { "held", ("%d partition(s)"):format(report.held) },
-    { "waiting for", table.concat(report.waiting_for, " ") }, { "next", next_step(report) },
-  }
+  output.facts(cells.facts(HOLD, report))
   show_refusals(report)
   show_witnesses(report.witnesses or {})
   tables.show_differences(report)
   tables.show_settings(report)
+  tables.show_stateless(report)
   tables.show_deletable(report)
 end
 
@@ -308,7 +325,7 @@ local function show_left_held(report, release)
     io.stderr:write(("veena: warning: %d partition(s) stay held, because they have only logs that were out of sync; "
       .. "see `veena recovery status`\n"):format(report.outdated))
   end
-  if release and not release.accept_data_loss and (report.would_start_empty or 0) > 0 then
+  if release and not release.accept_data_loss and report.would_start_empty > 0 then
     print(("%d partition(s) stay held, because they could start empty and %s may store them; --accept-data-loss "
       .. "starts them anyway"):format(report.would_start_empty, table.concat(report.waiting_for, ", ")))
   end
@@ -350,7 +367,7 @@ end
 -- After an undelete, the servers skip a broker that had no recently deleted topic. It may still store an older one.
 local function warn_of_skipped_members(c)
   local report = client.try(c.call, c, "GET", "/v1/recovery") -- The finish itself reports a failure.
-  if report and reason_of(report) == "operator" and report.waiting_for[1] and not members_at_risk(report)[1] then
+  if report and reason_of(report) == "operator" and report.waiting_for[1] and not report.members_at_risk[1] then
     io.stdout:flush()
     io.stderr:write(("veena: warning: %s did not report; once the hold is lifted, any topic that was deleted earlier "
       .. "and is still stored there can no longer be brought back\n"):format(table.concat(report.waiting_for, ", ")))
@@ -365,23 +382,12 @@ local function finish(c, call, body)
   end
   if type(failure) == "table" and failure.code == "data_loss" then
     local has_report, report = pcall(c.call, c, "GET", "/v1/recovery")
-    if has_report and report.active and report.reason ~= "rollback" then
+    if has_report and report.active and not report.witnesses then
       failure.message = ("%d log(s) are at risk, and %d member(s) have not reported (data_loss); %s")
-        :format(report.at_risk, #members_at_risk(report), next_step(report))
+        :format(report.at_risk, #report.members_at_risk, next_step(report))
     end
   end
   error(failure, 0)
-end
-
--- Older servers reject `all_deletions`, and so does a cluster whose upgrade is not finished.
-local function can_hold_all(c)
-  local response = c:send("POST", "/v1/recovery/hold?dry_run=true", json.encode{ all_deletions = true })
-  return response.status ~= 400 and not response.body:find('"held_back"', 1, true)
-end
-
--- Servers before 0.6.0 release every partition, and reject `accept_data_loss`.
-local function guards_empty_starts(c)
-  return c:call("GET", "/v1/recovery").would_start_empty ~= nil
 end
 
 -- Without the report of a running broker, a release can choose an outdated log, or a leader that is down.
@@ -411,11 +417,8 @@ end
 
 local function hold(c, call)
   local body = { predecessor = call.options.predecessor }
-  if not body.predecessor and can_hold_all(c) then
+  if not body.predecessor then
     body.all_deletions = true
-  elseif not body.predecessor then
-    io.stderr:write("veena: warning: until the upgrade is finished, a hold does not keep the data of deleted topics; ",
-      "adopt them before the brokers delete it\n")
   end
   dry_run.asker(dry_run.show_would)(c, call, "POST", "/v1/recovery/hold", body, "recovery hold", function()
     print("the recovery hold is active; see `veena recovery status`")
@@ -451,6 +454,7 @@ return function(verb, kit)
     name = "recovery status",
     alias = "recovery",
     args = { "[TOPIC]" },
+    returns = "recovery",
     about = "Compare the metadata with what brokers store",
     example = "veena recovery status",
     run = function(c, call)
@@ -477,6 +481,7 @@ return function(verb, kit)
   verb{
     name = "recovery adopt",
     args = { "[TOPIC[/P]]" },
+    returns = "recovery",
     options = {
       ID, { name = "replace", kind = "flag", help = "In a conflict, use the brokers' id and drop the current one" },
       { name = "leader", kind = "text", help = "Serve this member's diverged log, and keep the current one" },
@@ -503,6 +508,7 @@ return function(verb, kit)
   verb{
     name = "recovery release",
     args = { "[TOPIC[/P]]" },
+    returns = "recovery",
     options = {
       { name = "leader", kind = "text", help = "The member that has the newest log" }, ID,
       { name = "accept-data-loss", kind = "flag", help = "Also resume partitions that could start empty" },
@@ -513,7 +519,7 @@ return function(verb, kit)
     example = "veena recovery release orders/3 --leader b2",
     run = function(c, call)
       local body = selection_of(call)
-      if call.options["accept-data-loss"] and guards_empty_starts(c) then
+      if call.options["accept-data-loss"] then
         body.accept_data_loss = true
       end
       local wait_s = call.options["wait-s"] or RELEASE_WAIT_S
@@ -535,6 +541,7 @@ return function(verb, kit)
 
   verb{
     name = "recovery finish",
+    returns = "recovery",
     options = {
       { name = "accept-data-loss", kind = "flag", help = "Give up data that was not adopted or not reported" },
       dry_run.DRY_RUN,
@@ -557,6 +564,7 @@ return function(verb, kit)
 
   verb{
     name = "recovery hold",
+    returns = "recovery",
     options = {
       { name = "predecessor", kind = "text", help = "Admit the brokers of this cluster id, and hold only their data" },
       dry_run.DRY_RUN,

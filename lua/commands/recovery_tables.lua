@@ -1,7 +1,8 @@
--- The tables of a recovery report: the differences, the logs that become deletable, and the guessed settings.
+-- The tables of a recovery report: the differences, the logs that become deletable, the guessed settings, and the
+-- stateless topics.
 
-local command_line = require "veena.command_line"
-local output = require "veena.output"
+local command_line = require "veena.text.command_line"
+local output = require "veena.text.output"
 
 local tables = {}
 
@@ -35,9 +36,8 @@ function tables.show_differences(report)
   end)
 end
 
--- Older servers do not report where the records at risk begin.
 local function describe_risk(log)
-  if log.at_risk_from and log.at_risk_from < log.leo then
+  if log.at_risk and log.at_risk_from < log.leo then
     return ("yes, from offset %d"):format(log.at_risk_from)
   end
   return output.yes_no(log.at_risk)
@@ -75,11 +75,11 @@ local DESCRIBE = {
   labels = function() return "-", "guessed", "--labels K=V" end,
 }
 
----@param report table the response of a recovery route; older servers send no `settings`
+---@param report table the response of a recovery route
 function tables.show_settings(report)
   local rows, has_new_topic = {}, false
   local has_recorded_topic = false
-  for _, item in ipairs(report.settings or {}) do
+  for _, item in ipairs(report.settings) do
     if DESCRIBE[item.setting] then
       local value, why, remedy = DESCRIBE[item.setting](item)
       local command = remedy
@@ -107,6 +107,31 @@ function tables.show_settings(report)
   end
   if has_recorded_topic then
     print("an undeleted topic has its former numeric settings, but no schema or owner; see `veena help topics alter`")
+  end
+end
+
+-- Workers report no logs, so veena cannot adopt what a restore has lost of their topics.
+---@param report table the response of a recovery route
+function tables.show_stateless(report)
+  local listed = report.stateless_topics or {}
+  local rows = {}
+  for _, item in ipairs(listed) do
+    local command = command_line.format{ "veena", "topics", "alter", item.topic, { "--partitions", "N" } }
+    table.insert(rows, { item.topic, item.partitions, "may have grown since", command })
+  end
+  for _, item in ipairs(report.missing_topics or {}) do
+    local command = command_line.format{ "veena", "topics", "create", item.topic, { "--stateless" },
+      { "--partitions", "N" } }
+    table.insert(rows, { item.topic, "-", ("missing, but %s asks for it"):format(item.worker), command })
+  end
+  if #rows == 0 then
+    return
+  end
+  print("check these stateless topics, because shards that were added after the restored state do not run:")
+  output.table({ "TOPIC", "SHARDS", "WHY", "SET IT WITH" }, rows)
+  local omitted = (report.stateless_topic_count or 0) - #listed
+  if omitted > 0 then
+    print(("and %d more; `veena recovery status TOPIC` shows one topic"):format(omitted))
   end
 end
 

@@ -2,13 +2,15 @@
 --
 -- The password of a remote is never a word of the command line: it comes from a file or from standard input.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
+local cells = require "veena.records.cells"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local credentials = require "veena.credentials"
-local files = require "veena.files"
+local credentials = require "veena.client.credentials"
+local files = require "veena.client.files"
 local http = require "veena.http"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
 
 local LIMITS = {
   { name = "max-in-flight", kind = "integer", help = "Maximum concurrent requests per node" },
@@ -91,14 +93,18 @@ local function show_one(remote)
   output.table({ "FIELD", "VALUE" }, rows)
 end
 
+local REMOTE = kinds.columns("remote", {
+  { name = "name" },
+  { name = "url" },
+  cells.renamed("user", "username"),
+  { name = "revision" },
+  { name = "links", show = function(links) return #links end },
+})
+
 local function list(c, call)
   local body, answer = c:call("GET", "/v1/remotes")
   output.answer(call, body, answer, function()
-    local rows = {}
-    for i, r in ipairs(body.remotes) do
-      rows[i] = { r.name, r.url, r.username, r.revision, #r.links }
-    end
-    output.table({ "NAME", "URL", "USER", "REVISION", "LINKS" }, rows)
+    output.table(cells.table(REMOTE, body.remotes))
   end)
 end
 
@@ -155,10 +161,22 @@ local function change_child(what, done, body_of)
   end
 end
 
+local RETURNS = {
+  ["children pause"] = "topic",
+  ["children resume"] = "topic",
+  ["children skip"] = "topic",
+  ["remotes list"] = "remote_list",
+  ["remotes get"] = "remote",
+  ["remotes create"] = "remote",
+  ["remotes alter"] = "remote",
+  ["remotes delete"] = "dry_run",
+  ["remotes reencrypt"] = "reencryption",
+}
+
 return function(verb, shared)
   local function add(name, args, about, example, run, options)
     verb{
-      name = name, args = args, options = options, about = about, example = example, run = run,
+      name = name, args = args, options = options, about = about, example = example, run = run, returns = RETURNS[name],
       conflicts = { { "ca-file", "no-ca" } },
     }
   end

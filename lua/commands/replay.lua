@@ -1,12 +1,12 @@
 -- `veena simulate --since` and `veena policy fixture --since`: replay a past period of the log.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local agreement = require "veena.replay.agreement"
 local client = require "veena.client"
 local figures = require "veena.replay.figures"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local fixture = require "veena.replay.fixture"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local period = require "veena.replay.period"
 local progress = require "veena.progress"
 local replay_events = require "veena.spec.replay_events"

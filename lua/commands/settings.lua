@@ -1,13 +1,13 @@
 -- Commands that show and change the cluster settings.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
+local command_line = require "veena.text.command_line"
 local guard = require "veena.commands.guard"
 local json = require "veena.json"
-local options = require "veena.options"
-local output = require "veena.output"
+local options = require "veena.shell.options"
+local output = require "veena.text.output"
 local spec = require "veena.spec"
-local watch = require "veena.commands.watch"
 
 local settings = {}
 
@@ -16,56 +16,50 @@ table.move(NAMES, 1, #NAMES, #spec.settings + 1)
 table.move(spec.settings, 1, #spec.settings, 1, NAMES)
 settings.NAMES = NAMES
 
-local DEFAULT_REPLICA_LAG = 4096
+local IS_OFF_AT_ZERO = { max_copy_rate = true, replica_lag = true }
 
----The API shows the default of `replica_lag` also while that limit is off. Only the stored settings tell the two apart.
----@param c table
----@return boolean? is_set nil if the login may not read them
-local function has_stored_lag(c)
-  local is_set = false
-  local ok = pcall(watch.follow, c, { initial = "true", domains = "settings", is_snapshot = true }, function(event)
-    is_set = is_set or event.record ~= nil and event.record.name == "replica_lag"
-    return event.op ~= "synced"
-  end)
-  if not ok then
-    return nil
+---@param body table
+---@param only? string a setting's name
+local function report_inherited(body, only)
+  for _, name in ipairs(body.from_placement or {}) do
+    if name == (only or name) then
+      local command = command_line.hint("settings", "set", name .. "=VALUE")
+      io.stderr:write(("veena: %s comes from the placement policy; %s replaces it\n"):format(name, command))
+    end
   end
-  return is_set
 end
 
----@param c table
 ---@param body table<string, number|string>
----@return table<string, string> words for the limits that are off
-local function describe_limits(c, body)
-  local words = { max_copy_rate = body.max_copy_rate == 0 and "off" or nil }
-  if body.replica_lag == DEFAULT_REPLICA_LAG then
-    local is_set = has_stored_lag(c)
-    if is_set == nil then
-      words.replica_lag = ("off, or %d if it was set"):format(DEFAULT_REPLICA_LAG)
-    elseif not is_set then
-      words.replica_lag = "off"
+local function show_settings(body)
+  local facts = {}
+  for i, name in ipairs(NAMES) do
+    facts[i] = { name, body[name] }
+    if body[name] == "" then
+      facts[i] = { name }
+    elseif body[name] == 0 and IS_OFF_AT_ZERO[name] and output.is_for_terminal() then
+      facts[i] = { name, "off" }
     end
   end
-  return words
+  output.facts(facts)
+  report_inherited(body)
 end
 
----@param c table
----@return fun(body: table<string, number|string>)
-local function show_settings(c)
-  return function(body)
-    local words = output.is_for_terminal() and describe_limits(c, body) or {}
-    local facts = {}
-    for i, name in ipairs(NAMES) do
-      facts[i] = { name, words[name] or body[name] ~= "" and body[name] or nil }
-    end
-    output.facts(facts)
+---An empty value would reset a setting, so one that differs from its default is printed as `settings set` takes it.
+---@param name string
+---@param value number|string
+---@return number|string
+local function format_value(name, value)
+  if value == "" and spec.fleet_defaults[name] ~= "" then
+    return '""'
   end
+  return value
 end
 
 settings.get = {
   name = "settings get",
   alias = "settings",
   args = { "[NAME]" },
+  returns = "settings",
   names = false,
   about = "Show the cluster settings, or one value",
   example = "veena settings get",
@@ -73,24 +67,30 @@ settings.get = {
     local body, answer = c:call("GET", "/v1/settings")
     local name = call.args[1] and call.args[1]:gsub("-", "_")
     if not name then
-      return output.answer(call, body, answer, show_settings(c))
+      return output.answer(call, body, answer, show_settings)
     elseif not body[name] then
       client.fail(EXIT.USAGE, ("unknown setting %q; expected %s"):format(name, table.concat(NAMES, ", ")))
     end
     local one = { [name] = body[name] }
-    output.answer(call, one, { method = "GET", body = json.encode(one) .. "\n" }, function() print(body[name]) end)
+    output.answer(call, one, { method = "GET", body = json.encode(one) .. "\n" },
+      function() print(format_value(name, body[name])) end)
+    report_inherited(body, name)
   end,
 }
 
 settings.set = {
   name = "settings set",
   args = { "NAME=VALUE..." },
+  returns = "settings",
   about = "Change cluster settings; an empty VALUE resets one",
   example = "veena settings set max_moves=4 dead_after_s=",
   request = function(_, call)
     local patch = {}
     for _, word in ipairs(call.args) do
       local name, value = word:match("^([%w_-]+)=(.*)$")
+      if value == "off" and IS_OFF_AT_ZERO[name:gsub("-", "_")] then
+        value = "0"
+      end
       local default = name and spec.fleet_defaults[name:gsub("-", "_")]
       local number = type(default) == "string" and (value == '""' and "" or value) or default and tonumber(value)
         or not default and value and (math.tointeger(tonumber(value)) or options.integer(name, value))
@@ -109,7 +109,7 @@ settings.set = {
   effects = { "moves" },
   run = function(c, call, request)
     local body, answer = guard.send(c, request)
-    output.answer(call, body, answer, show_settings(c))
+    output.answer(call, body, answer, show_settings)
   end,
 }
 

@@ -1,13 +1,13 @@
 -- `veena simulate`: preview a policy or a change of the fleet on a local copy of the cluster's state, or on a file.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
 local folder = require "veena.policy.folder"
 local json = require "veena.json"
 local kafka = require "veena.commands.simulate_kafka"
-local layout_files = require "veena.layout_files"
-local live_state = require "veena.live_state"
-local output = require "veena.output"
+local layout_files = require "veena.fleets.layout_files"
+local live_state = require "veena.fleets.live_state"
+local output = require "veena.text.output"
 local period = require "veena.replay.period"
 local progress = require "veena.progress"
 local replace = require "veena.replace"
@@ -24,10 +24,9 @@ local workers = require "veena.spec.workers"
 local KINDS = { "layout", "rebalance", "placement", "liveness", "failover",
   layout = true, rebalance = true, placement = true, liveness = true, failover = true }
 local BOUNDS = { add = { 0, 1000 }, passes = { 1, 1000000 }, wait = { 0, 1000000000 }, ["max-moves"] = { 0, 1000 },
-  ["for"] = { 0, 31536000 }, downtime = { 0, 86400 } }
+  ["for"] = { 0, 31536000 }, downtime = { 0, 86400 }, warm = { 1, 86400 } }
 local LARGE = 2000 -- partitions; above this, max_moves is raised to save passes
 local KAFKA_TRANSFERS = 1000 -- So is max_transfers for Kafka, where it stands for no real limit.
-local SET_ASIDE_FORMAT = 5
 
 -- ---- arguments ----
 
@@ -143,7 +142,7 @@ local function read_candidates(words)
       end
     end
     if not found then
-      usage("%s defines none of goals, plan, place, review, judge and elect", text.name)
+      usage("%s defines none of goals, plan, place, rules and elect", text.name)
     end
   end
   if read.dir and not next(candidates) then
@@ -186,7 +185,7 @@ local function prefer_own_copy_rate(by_kind, rebalance)
   if not (rate and rebalance and rebalance.source) then
     return
   end
-  local text = { source = rebalance.source, name = rebalance.name, lib = rebalance.lib, engine = rebalance.engine }
+  local text = { source = rebalance.source, name = rebalance.name, lib = rebalance.lib }
   if spec.params(try(spec.policy, text)).max_copy_rate ~= nil then
     by_kind.settings.max_copy_rate = nil
     by_kind.rebalance = by_kind.rebalance or {}
@@ -210,13 +209,14 @@ local function load_policy(cluster, kind, active, candidate, texts)
   active = active or spec.kinds[kind].name ~= "admission" and { source = spec.inspect(spec.shipped(kind)).source,
     name = kind .. ".lua" } or {}
   local text = candidate
-    or { source = active.source, name = active.name, lib = active.lib, engine = active.engine, tolerates_errors = true }
+    or { source = active.source, name = active.name, lib = active.lib, tolerates_errors = true }
   local params = {}
   local declared = spec.params(spec.policy(text))
   for name, value in pairs(texts or {}) do
     params[name] = value == "" and spec.null or read_value(name, value, declared[name] or spec.fleet_defaults[name])
   end
-  return overrides.apply(cluster, { kind = kind, text = text, active = active, params = params }, {})
+  local change = { kind = kind, text = text, active = active, params = params, keeps_text = not candidate }
+  return overrides.apply(cluster, change, {})
 end
 
 ---@return table? options of veena.brokers, or nil for ideal brokers
@@ -295,13 +295,10 @@ end
 ---@return veena.Fleet
 local function download(c, wants_dump, is_sample)
   local state, active, groups = live_state(c, not is_sample, is_sample)
-  if not active then
-    client.fail(EXIT.FAILED, "simulate: the leader runs 0.1.0; upgrade the servers first")
-  end
-  replace_incomplete(c, assert(active))
-  -- The view omits the format if it is the newest that the leader knows, and always before 0.6.0.
+  replace_incomplete(c, active)
+  -- The view omits the format if it is the newest that the leader knows.
   state.format = state.format or c:call("GET", "/v1/status").database.format
-  return { state = state, policies = assert(active), worker_groups = groups,
+  return { state = state, policies = active, worker_groups = groups,
     write = wants_dump and layout_files.dump_writer((require("veena.dump.cluster").read(c, true))) }
 end
 
@@ -423,10 +420,11 @@ local function plan_for_kafka(call, fleet, scenario, candidates, texts)
   simulate_report.show(call, r, function() kafka.show_commands(plan, o, r) end)
   warn(warning_records.messages(advice.of_policies(policies)))
   kafka.show_warnings(r)
-  if failure and (o.out or o.batches) then
-    io.stderr:write(("%s was not written, because %s\n"):format(o.out or o.batches, failure))
+  if failure then
+    kafka.show_failure(o, failure)
+    return EXIT.FAILED
   end
-  return failure and EXIT.FAILED or 0
+  return 0
 end
 
 ---@param c table
@@ -435,7 +433,6 @@ end
 local function simulate(c, call)
   local o = call.options
   check_options(o)
-  local _ <close> = kafka.remove_script_on_error(o.batches)
   local candidates, single_files = read_candidates(call.args)
   local texts, tags = read_overrides(o.set), read_pairs(o.tag, "tag")
   local brokers = read_brokers(o)
@@ -457,21 +454,20 @@ local function simulate(c, call)
   prefer_own_copy_rate(texts, candidates.rebalance or fleet.policies.rebalance)
   local scenario = { add = o.add, tags = tags, drain = o.drain, fail = o.fail, wait_s = o.wait, passes = o.passes,
     brokers = brokers, mute = o.mute, run_s = o["for"], slow = o.slow, crash = o.crash, stop = o.stop,
-    restart = o.restart, down_s = o.downtime, labels = labels, topic_labels = topic_labels }
+    restart = o.restart, down_s = o.downtime, warm_s = o.warm, labels = labels, topic_labels = topic_labels }
   if fleet.kafka then
     return plan_for_kafka(call, fleet, scenario, candidates, texts)
   end
   if not o.from and (o.fail or o.slow or o.crash or o.stop or o.restart) then
     warn_about_pauses(c)
   end
-  if o.slow and (fleet.state.format or SET_ASIDE_FORMAT) < SET_ASIDE_FORMAT then
-    output.warnings{ "the cluster sets no broker aside until every server is upgraded" }
-  end
   local cluster, policies, groups = prepare(fleet, candidates, texts, o["max-moves"], brokers ~= nil)
   local r, final = run(policies, cluster, scenario, groups)
+  call.returns = require("veena.commands.simulate_kinds").REPORT
   simulate_report.show(call, r)
   warn(warning_records.messages(advice.after_simulation(policies, r)))
-  if o.out and r.converged then
+  local has_ended = r.converged or r.held ~= nil
+  if o.out and has_ended then
     local changed = {}
     for kind, policy in pairs(policies) do
       changed[kind] = (candidates[kind] or texts[kind]) and policy
@@ -484,7 +480,7 @@ local function simulate(c, call)
   elseif o.out then
     io.stderr:write(("%s was not written, because the simulation did not converge\n"):format(o.out))
   end
-  return r.converged and 0 or EXIT.FAILED
+  return has_ended and 0 or EXIT.FAILED
 end
 
 return {
@@ -518,6 +514,7 @@ return {
     { name = "label", kind = "list", help = "Change members' labels, as ID:K=V or TAG=VALUE:K=V; K alone removes one" },
     { name = "topic-label", kind = "list", help = "Change a topic's labels, as TOPIC:K=V; K alone removes one" },
     { name = "wait", kind = "integer", unit = "s", help = "Let this time pass before rebalancing, such as 10m" },
+    { name = "warm", kind = "integer", unit = "s", help = "Let workers take this long to warm a shard up" },
     { name = "realistic", kind = "flag", help = "Let copies take time, keep departed data, and report periodically" },
     { name = "brokers", kind = "list", help = "Tune --realistic, as NAME=VALUE, such as noise=0.1 or growth=0.01" },
     { name = "mute", kind = "list", help = "Members that send no load report, by ID or TAG=VALUE; repeatable" },

@@ -1,19 +1,20 @@
 -- The part of `veena simulate` that plans for a Kafka cluster: its options, warnings and files.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
+local acceptance = require "veena.kafka.acceptance"
 local batches = require "veena.kafka.batches"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 local disk_levels = require "veena.kafka.disk_levels"
-local doubts = require "veena.kafka.doubts"
-local file_exists = require("veena.files").exists
-local format_bytes = require "veena.format_bytes"
+local file_exists = require("veena.client.files").exists
+local format_bytes = require "veena.spec.format_bytes"
+local fs = require "veena.fs"
 local gaps = require "veena.kafka.gaps"
 local json = require "veena.json"
-local literal = require "veena.literal"
+local literal = require "veena.text.literal"
 local new_model = require("veena.kafka.model").new
 local new_plan = require("veena.kafka.plan").new
-local output = require "veena.output"
+local output = require "veena.text.output"
 local progress = require "veena.progress"
 local plan_files = require "veena.kafka.plan_files"
 local read_request = require "veena.kafka.request"
@@ -26,6 +27,8 @@ local text = require "veena.kafka.text"
 local kafka = {}
 
 local BATCH_MOVES, BATCH_BYTES = 20, 100 << 30
+local BATCH_PARTITIONS = 1000
+local KRAFT_RECORDS_MAX = 10000 -- Kafka's controller refuses a request that needs more changes of its metadata.
 
 kafka.OPTIONS = {
   { name = "replicas", kind = "list", help = "Kafka: change a topic's number of replicas, as TOPIC=COUNT" },
@@ -37,8 +40,9 @@ kafka.OPTIONS = {
   { name = "batches", kind = "text", value = "DIR", help = "Kafka: write the changes as numbered files in a folder" },
   { name = "batch-moves", kind = "integer", help = "Replicas that a broker receives or sends per batch; default 20" },
   { name = "batch-bytes", kind = "integer", help = "Bytes that a broker receives or sends in a batch; default 100GiB" },
-  { name = "strict", kind = "flag", help = "Kafka: fail, and write no file, if the plan is incomplete" },
-  { name = "accept", kind = "list", value = "DOUBT", help = "Kafka: accept a doubt that a warning names; repeatable" },
+  { name = "batch-partitions", kind = "integer", help = "Partitions that change in a batch; default and most 1000" },
+  { name = "strict", kind = "flag", help = "Kafka: also fail if a fault that the cluster already has remains" },
+  { name = "accept", kind = "list", value = "GAP", help = "Kafka: accept a gap that a warning names; repeatable" },
 }
 
 local function usage(format, ...)
@@ -60,19 +64,25 @@ function kafka.check_options(o)
       usage("--%s must be at least 1", option.name)
     end
   end
-  for _, code in ipairs(o.accept or {}) do
-    if not text.set_of(doubts.CODES)[code] then
-      usage("invalid --accept '%s'; expected one of %s", code, table.concat(doubts.CODES, ", "))
+  for _, value in ipairs(o.accept or {}) do
+    if not text.set_of(acceptance.CODES)[value:match("^[^=]*")] then
+      usage("invalid --accept '%s'; expected one of %s", value, table.concat(acceptance.CODES, ", "))
     end
   end
-  if (o["batch-moves"] or o["batch-bytes"]) and not o.batches then
-    usage("--batch-moves and --batch-bytes limit the batches; use them with --batches")
+  local out = o.members and o.out and fs.resolve(o.out)
+  for _, input in ipairs(out and { o.from, o.members, o.sizes } or {}) do
+    if fs.resolve(input) == out then
+      usage("--out would overwrite its own input, %s; name another file", input)
+    end
+  end
+  if (o["batch-moves"] or o["batch-bytes"] or o["batch-partitions"]) and not o.batches then
+    usage("--batch-moves, --batch-bytes and --batch-partitions limit the batches; use them with --batches")
+  elseif (o["batch-partitions"] or 0) > BATCH_PARTITIONS then
+    usage("--batch-partitions must be at most %d", BATCH_PARTITIONS)
   elseif o["batch-bytes"] and not o.sizes then
     usage("--batch-bytes needs the sizes of the partitions; use it with --sizes")
   end
 end
-
-kafka.remove_script_on_error = plan_files.remove_script_on_error
 
 -- ---- before the simulation ----
 
@@ -146,7 +156,8 @@ local function replaces_dead(candidates, overrides)
   if given then
     return given:find("[1-9]") ~= nil
   end
-  return candidates.rebalance ~= nil and (spec.params(spec.policy(candidates.rebalance)).replace_dead_after_s or 0) > 0
+  local own = candidates.rebalance and spec.params(spec.policy(candidates.rebalance)).replace_dead_after_s or 0
+  return own > 0 and own ~= spec.params(spec.shipped("rebalance")).replace_dead_after_s
 end
 
 ---Returns the plan, and the scenario that is left for the simulation. A minimal plan adds its policy to `candidates`.
@@ -204,20 +215,40 @@ local function has_rules(result)
   return false
 end
 
----Returns the batches, if --batches asks for them. A disk that would run full makes the plan incomplete.
+---@param list veena.KafkaBatch[]
+---@param limit integer
+---@return veena.KafkaGap?
+local function find_large_batch(list, limit)
+  for i, batch in ipairs(list) do
+    if #batch > limit then
+      local gap = "batch %d would have %d partitions, and the limit is %d; %s"
+      return { code = "large-batch", message = gap:format(i, #batch, limit, batch.excess) }
+    end
+  end
+  return nil
+end
+
+---Returns the batches, if --batches asks for them, and adds the gaps of the files to `found`.
+---@param found veena.KafkaGap[]
 ---@return veena.KafkaBatch[]?
-local function divide(plan, o, run, result)
+local function divide(plan, o, run, result, found)
   local levels = disk_levels.new(plan)
   local list
   if o.batches then
-    local limits = { moves = o["batch-moves"] or BATCH_MOVES, bytes = o["batch-bytes"] or BATCH_BYTES }
+    local limits = { moves = o["batch-moves"] or BATCH_MOVES, bytes = o["batch-bytes"] or BATCH_BYTES,
+      partitions = o["batch-partitions"] or BATCH_PARTITIONS }
     local guard = rule_guard.NO_RULES
     if has_rules(result) then
       guard = rule_guard.new(run)
     end
     list = batches.divide(plan.changes, limits, guard, levels)
+    found[#found + 1] = find_large_batch(list, limits.partitions)
   elseif o.out then
     levels:apply(plan.changes)
+    if #plan.changes > KRAFT_RECORDS_MAX then
+      local gap = "the file would change %d partitions, and Kafka with KRaft refuses more than %d; use --batches"
+      table.insert(found, { code = "large-batch", message = gap:format(#plan.changes, KRAFT_RECORDS_MAX) })
+    end
   end
   if levels.overflow then
     local advice = "free some space first"
@@ -225,19 +256,10 @@ local function divide(plan, o, run, result)
       advice = "use --batches"
     end
     local gap = "broker %s would lack %s while it has both its old and its new replicas; %s"
-    table.insert(result.report.incomplete, gap:format(levels.overflow.id, format_bytes(levels.overflow.bytes), advice))
+    table.insert(found, { code = "full-disk",
+      message = gap:format(levels.overflow.id, format_bytes(levels.overflow.bytes), advice) })
   end
   return list
-end
-
----@return string? why no file may be written
-local function find_failure(report, o)
-  if not report.converged then
-    return "the simulation did not converge"
-  elseif o.strict and report.incomplete[1] then
-    return "the plan is incomplete (--strict)"
-  end
-  return nil
 end
 
 ---Completes the report, and writes the plan's files unless it has failed.
@@ -253,20 +275,22 @@ function kafka.finish(plan, o, result)
   plan:read_result(result.final, report)
   result.final = nil
   collectgarbage() -- Free that cluster now. The collector does not see its size.
-  local run = { policies = result.policies, model = new_model(plan, result.first),
-    max_disk = result.first:setting("max_disk") }
-  rewrite_report(report, plan, run)
-  local list
-  if not find_failure(report, o) then
-    list = divide(plan, o, run, result)
-  end
-  if report.converged and plan.request.minimal then
+  local run = { policies = result.policies, model = new_model(plan, result.first) }
+  local worsened = rewrite_report(report, plan, run)
+  local found = gaps.list(report, plan, result.first:setting("max_disk"), worsened)
+  local has_converged = report.converged or report.held
+  local list = has_converged and divide(plan, o, run, result, found) or nil
+  local has_failed
+  report.incomplete, has_failed = acceptance.evaluate(found, plan.request, has_converged)
+  if has_converged and plan.request.minimal then
     gaps.explain_minimal(report, plan.request.minimal)
   end
-  local failure = find_failure(report, o)
-  if failure then
-    report.batches = {}
-    plan_files.remove_script(o.batches)
+  local failure
+  report.batches = {}
+  if not has_converged then
+    failure = "the simulation did not converge"
+  elseif has_failed then
+    failure = "the plan is incomplete"
   else
     report.batches = plan_files.write(plan, o.out, o.batches, list)
   end
@@ -328,6 +352,17 @@ function kafka.show_warnings(report)
     "a disk gets fuller than any is before or after the plan in %s, such as %s, where %s")
   for _, gap in ipairs(report.incomplete) do
     warn("the plan is incomplete: %s", gap)
+  end
+end
+
+---@param o table
+---@param failure string
+function kafka.show_failure(o, failure)
+  if o.out or o.batches then
+    io.stderr:write(("%s was not written, because %s\n"):format(o.out or o.batches, failure))
+  end
+  if o.batches and file_exists(o.batches .. "/run.sh") then
+    warn("%s still has the script of an earlier plan", o.batches)
   end
 end
 

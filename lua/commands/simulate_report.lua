@@ -1,8 +1,9 @@
 -- Print the report of a simulation.
 
-local format_bytes = require "veena.format_bytes"
+local format_bytes = require "veena.spec.format_bytes"
 local json = require "veena.json"
-local output = require "veena.output"
+local output = require "veena.text.output"
+local plural = require "veena.spec.plural"
 local verdicts = require "veena.commands.verdicts"
 
 local simulate_report = {}
@@ -47,7 +48,7 @@ local function show_chart(report, field, format, all)
     end
   end
   output.table({ "MEMBER", "SITE", "STATE", field:upper() .. " BEFORE", "AFTER" }, lines, { 2 })
-  print(hidden > 0 and ("and %d more members; --all shows them\n"):format(hidden) or "")
+  print(hidden > 0 and ("and %s; --all shows them\n"):format(plural(hidden, "more member")) or "")
 end
 
 -- `all` is the option --all, or false for a command that lacks it.
@@ -75,7 +76,7 @@ local function add_violations(r, add)
   end
   for _, goal in ipairs(goals) do
     local n = counts[goal]
-    add("violations", "%s: %d -> %d partitions%s", goal, n.before, n.after,
+    add("violations", "%s: %d -> %s%s", goal, n.before, plural(n.after, "partition"),
       n.example and ", such as " .. n.example or "")
   end
   if not goals[1] then
@@ -98,12 +99,28 @@ local function describe_held(held)
   return text
 end
 
+---@type fun(r: table): string
+local function name_result(r)
+  if r.held then
+    return "held"
+  end
+  return r.converged and "converged" or "NOT converged"
+end
+
+---@type fun(r: table, add: fun(name: string, format: string, ...: any))
+local function add_round(r, add)
+  if r.round and #r.moves > r.round.after_moves then
+    add("moves that wait", "the last %d; %s", #r.moves - r.round.after_moves, r.round.reason)
+  end
+end
+
 local function show_summary(r, is_for_person)
   local facts = {}
   local function add(name, format, ...)
     facts[#facts + 1] = { name, format:format(...) }
   end
   add("moves", "%d", #r.moves)
+  add_round(r, add)
   if r.unsized_moves > 0 then
     add("bytes to copy", "%s; moves without a reported size: %d",
       r.bytes > 0 and "at least " .. format_bytes(r.bytes) or "unknown", r.unsized_moves)
@@ -144,14 +161,14 @@ local function show_summary(r, is_for_person)
   end
   for _, m in ipairs(r.after.members) do
     if m.state == "draining" and m.replicas > 0 then
-      add("not drained", "%s keeps %d replicas", m.id, m.replicas)
+      add("not drained", "%s keeps %s", m.id, plural(m.replicas, "replica"))
     end
   end
   if next(r.refused) then
     add("refused intents", "%s", json.encode(r.refused))
   end
   if r.quorum then
-    add("result", "%s in pass %d with max_moves %d: %s", r.converged and "converged" or "NOT converged", r.passes,
+    add("result", "%s in pass %d with max_moves %d: %s", name_result(r), r.passes,
       r.max_moves, is_for_person and r.summary or r.reason)
   else
     add("result", "the servers would lose their quorum, so no partition would fail over or move")
@@ -178,23 +195,26 @@ local function show_workers(r, all, is_for_person)
     show_list({ "HELD MOVE", "FROM", "TO", "REASON" }, r.held.moves, all, shard_move_row)
   end
   add("moves", "%d", #r.moves)
+  add_round(r, add)
   if r.held then
     add("when the rules allow", "moves: %d", #r.held.moves)
   end
+  if r.busy_s and r.moves[1] then
+    add("time", "about %d s, with the warm-ups", math.ceil(r.busy_s))
+  end
   add("unplaced", "%d -> %d of %d shards", r.before.unplaced, r.after.unplaced, r.after.partitions)
   if r.during and r.during.offline > 0 then
-    add("no successor", "%d shards, while their workers are down", r.during.offline)
+    add("no successor", "%s, while their workers are down", plural(r.during.offline, "shard"))
   end
   add_violations(r, add)
   add("shards per worker", "%d..%d -> %d..%d", r.before.replicas.min, r.before.replicas.max, r.after.replicas.min,
     r.after.replicas.max)
   for _, m in ipairs(r.after.members) do
     if m.state == "draining" and m.replicas > 0 then
-      add("no successor", "%d shards of %s", m.replicas, m.id)
+      add("no successor", "%s of %s", plural(m.replicas, "shard"), m.id)
     end
   end
-  add("result", "%s: %s", r.converged and "converged" or "NOT converged",
-    is_for_person and r.summary or r.reason)
+  add("result", "%s: %s", name_result(r), is_for_person and r.summary or r.reason)
   output.facts(facts)
 end
 

@@ -1,8 +1,10 @@
 -- `veena stats`: show the load that brokers and workers report.
 
+local cells = require "veena.records.cells"
 local client = require "veena.client"
-local format_bytes = require "veena.format_bytes"
-local output = require "veena.output"
+local format_bytes = require "veena.spec.format_bytes"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
 local topic_kinds = require "veena.commands.topic_kinds"
 
 local STORED_COLUMNS = { bytes = true, capacity = true, age_s = true }
@@ -22,29 +24,29 @@ local function other_numbers(stats, has_column)
   return table.concat(words, " ")
 end
 
-local function show_stored(body)
-  local rows = {}
-  for i, item in ipairs(body.members or body.partitions) do
-    local s = item.stats or {}
-    rows[i] = { item.id or item.partition, s.bytes and format_bytes(s.bytes),
-      body.members and s.capacity and format_bytes(s.capacity) or item.preferred,
-      s.age_s and output.age_s(s.age_s), other_numbers(s, STORED_COLUMNS) }
-  end
-  output.table(body.members and { "MEMBER", "BYTES", "CAPACITY", "AGE", "OTHER" }
-    or { "PARTITION", "BYTES", "PREFERRED", "AGE", "OTHER" }, rows)
+---@type fun(name: string, stat: string, show: function): records.Column
+local function reported(name, stat, show)
+  return { name = name, read = function(item) return item.stats and item.stats[stat] end, show = show }
 end
 
----@param title string of the first column
----@param items table[] workers or shards
-local function show_running(title, items)
-  local rows = {}
-  for i, item in ipairs(items) do
-    local s = item.stats or {}
-    rows[i] = { item.id or item.partition, s.cpu and ("%.2f cores"):format(s.cpu), s.memory and format_bytes(s.memory),
-      s.age_s and output.age_s(s.age_s), other_numbers(s, SHARD_COLUMNS) }
-  end
-  output.table({ title, "CPU", "MEMORY", "AGE", "OTHER" }, rows)
+---@type fun(has_column: table<string, boolean>): records.Column
+local function others(has_column)
+  return { name = "stats", title = "OTHER", placeholder = "",
+    show = function(stats) return other_numbers(stats, has_column) end }
 end
+
+local BYTES = reported("bytes", "bytes", format_bytes)
+local CPU = reported("cpu", "cpu", function(cores) return ("%.2f cores"):format(cores) end)
+local MEMORY = reported("memory", "memory", format_bytes)
+local AGE = reported("age", "age_s", output.age_s)
+
+local BROKER = kinds.columns("member_load",
+  { cells.renamed("member", "id"), BYTES, reported("capacity", "capacity", format_bytes), AGE, others(STORED_COLUMNS) })
+local WORKER = kinds.columns("member_load", { cells.renamed("worker", "id"), CPU, MEMORY, AGE, others(SHARD_COLUMNS) })
+local PARTITION = kinds.columns("partition_load",
+  { { name = "partition" }, BYTES, { name = "preferred" }, AGE, others(STORED_COLUMNS) })
+local SHARD = kinds.columns("partition_load",
+  { cells.renamed("shard", "partition"), CPU, MEMORY, AGE, others(SHARD_COLUMNS) })
 
 ---@type fun(c: table, members: table[])
 local function show_members(c, members)
@@ -52,35 +54,37 @@ local function show_members(c, members)
   for _, m in ipairs((topic_kinds.peek(c, "/v1/cluster/members") or {}).members or {}) do
     is_worker[m.id] = topic_kinds.of(m).is_stateless
   end
-  local others = {}
+  local brokers = {}
   local workers = {}
   for _, m in ipairs(members) do
-    table.insert(is_worker[m.id] and workers or others, m)
+    table.insert(is_worker[m.id] and workers or brokers, m)
   end
-  show_stored{ members = others }
+  output.table(cells.table(BROKER, brokers))
   if workers[1] then
     if not output.no_headers then
       print()
     end
-    show_running("WORKER", workers)
+    output.table(cells.table(WORKER, workers))
   end
 end
 
 return {
   name = "stats",
   args = { "[TOPIC]" },
+  returns = "cluster_stats",
   about = "Show the reported load of members, or of a topic",
   example = "veena stats orders",
   run = function(c, call)
     local topic = call.args[1]
     local body, answer = c:call("GET", topic and client.topic_path(topic, "stats") or "/v1/cluster/stats")
+    call.returns = topic and "topic_stats"
     output.answer(call, body, answer, function()
       if not topic then
         show_members(c, body.members)
       elseif topic_kinds.read(c, topic).is_stateless then
-        show_running("SHARD", body.partitions)
+        output.table(cells.table(SHARD, body.partitions))
       else
-        show_stored(body)
+        output.table(cells.table(PARTITION, body.partitions))
       end
     end)
   end,

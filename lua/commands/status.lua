@@ -1,9 +1,11 @@
 -- `veena status`: show one server, or compare all of them.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
+local cells = require "veena.records.cells"
 local client = require "veena.client"
 local json = require "veena.json"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
 
 -- The types of entries that a server is too old for, by server.
 local function held_back(s)
@@ -50,6 +52,62 @@ local function count_live_members(c, s)
   return ("%d alive"):format(s.members.alive)
 end
 
+---@type fun(s: table): integer?
+local function read_contact_ms(s)
+  if s.contact_ms and s.contact_ms >= 0 then
+    return s.contact_ms
+  end
+  return nil
+end
+
+---@type fun(leader: string, s: table): string
+local function show_leader(leader, s)
+  if leader == "" then
+    return "none known"
+  end
+  return ("%s (%s)"):format(leader, s.leader_addr)
+end
+
+---@type fun(ids: string[]): string
+local function show_ids(ids)
+  return table.concat(ids, " ")
+end
+
+-- With --all, a server that does not respond has only its `id` and this field.
+kinds.declare("status", { fields = "error" })
+
+local NODE_FACTS = kinds.columns("status", {
+  cells.renamed("node", "id"),
+  { name = "role" },
+  cells.renamed("cluster", "cluster_id"),
+  { name = "build" },
+  { name = "leader", show = show_leader },
+  { name = "term" },
+  cells.renamed("index", "applied_index",
+    function(applied, s) return ("%d applied, %d committed"):format(applied, s.commit_index) end),
+  { name = "contact", read = read_contact_ms, show = function(ms) return ms .. " ms ago" end, placeholder = "none" },
+  { name = "ready", show = output.yes_no },
+  { name = "caught_up", show = output.yes_no },
+})
+
+local CLUSTER_FACTS = kinds.columns("status", {
+  { name = "voters", show = show_ids },
+  { name = "learners", show = show_ids },
+  { name = "digest", show = function(digest) return ("%s at %d"):format(digest.value, digest.index) end },
+  cells.renamed("up", "uptime_s", output.age_s),
+})
+
+local ROW = kinds.columns("status", {
+  cells.renamed("node", "id"),
+  { name = "role", read = function(s) return rawget(s, "role") or "unreachable" end },
+  { name = "term" },
+  cells.renamed("committed", "commit_index"),
+  cells.renamed("applied", "applied_index"),
+  { name = "contact_ms", title = "CONTACT-MS" },
+  { name = "ready", show = output.yes_no },
+  { name = "digest", show = function(digest) return digest.value end },
+})
+
 -- `rows`: the members, if there is something to say of one.
 ---@param s table the body of GET /v1/status
 ---@param rows table[]
@@ -59,17 +117,10 @@ local function status_facts(s, rows, down, live)
   local stopped = s.stopped and s.stopped ~= "" and s.stopped or nil
   local members = s.members
   local dead, draining = troubled(rows)
-  local facts = {
-    { "node", s.id }, { "role", s.role }, { "cluster", s.cluster_id }, { "build", s.build },
-    { "leader", s.leader ~= "" and ("%s (%s)"):format(s.leader, s.leader_addr) or "none known" }, { "term", s.term },
-    { "index", ("%d applied, %d committed"):format(s.applied_index, s.commit_index) },
-    { "contact", s.contact_ms >= 0 and s.contact_ms .. " ms ago" or "none" },
-    { "ready", output.yes_no(s.ready) }, { "caught up", output.yes_no(s.caught_up) },
-    { "members", ("%s, %s, %s"):format(live, named(members.dead, "dead", dead),
-      named(members.draining, "draining", draining)) },
-    { "voters", table.concat(s.voters or {}, " ") }, { "learners", table.concat(s.learners or {}, " ") },
-    { "digest", s.digest and ("%s at %d"):format(s.digest.value, s.digest.index) }, { "up", output.age_s(s.uptime_s) },
-  }
+  local facts = cells.facts(NODE_FACTS, s)
+  table.insert(facts, { "members", ("%s, %s, %s"):format(live, named(members.dead, "dead", dead),
+    named(members.draining, "draining", draining)) })
+  table.move(cells.facts(CLUSTER_FACTS, s), 1, #CLUSTER_FACTS, #facts + 1, facts)
   if stopped then
     table.insert(facts, 3, { "STOPPED", stopped })
   end
@@ -88,7 +139,7 @@ local function status_facts(s, rows, down, live)
   return facts
 end
 
--- An older server, or one that has not joined a cluster, has no summary.
+-- A server that has not joined a cluster has no summary.
 ---@param s table the body of GET /v1/status
 ---@return string[]
 local function read_down(c, s)
@@ -127,12 +178,7 @@ local function status_of_all(c)
 end
 
 local function show_all(all)
-  local rows = {}
-  for i, s in ipairs(all) do
-    rows[i] = s.error and { s.id, "unreachable" } or { s.id, s.role, s.term, s.commit_index, s.applied_index,
-      s.contact_ms, output.yes_no(s.ready), s.digest and s.digest.value }
-  end
-  output.table({ "NODE", "ROLE", "TERM", "COMMITTED", "APPLIED", "CONTACT-MS", "READY", "DIGEST" }, rows)
+  output.table(cells.table(ROW, all))
 end
 
 local function check_one_cluster(all)
@@ -151,6 +197,7 @@ end
 
 return {
   name = "status",
+  returns = "status",
   options = { { name = "all", kind = "flag", help = "Show one row for each server" } },
   about = "Show a node's role, progress and alarms",
   example = "veena status --all",
@@ -158,6 +205,7 @@ return {
     if call.options.all then
       local all, raw = status_of_all(c)
       call.json_lines = true
+      call.returns = "status[]"
       output.pages(call, all, raw, show_all)
       check_one_cluster(all)
       return

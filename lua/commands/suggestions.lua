@@ -1,7 +1,7 @@
 -- What Tab offers for the arguments and options of single commands. completion.lua describes such a source, and has
 -- those that go by a name alone.
 
-local options = require "veena.options"
+local options = require "veena.shell.options"
 local settings = require "veena.commands.settings"
 local spec = require "veena.spec"
 

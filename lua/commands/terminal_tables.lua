@@ -1,9 +1,10 @@
 -- Topics, partitions and members as a terminal shows them: in the dashboard's words, with one state column.
 --
--- Piped output has the columns of earlier releases, which stay beside their commands.
+-- Piped output has fixed columns, which are defined beside their commands.
 
+local cells = require "veena.records.cells"
 local columns = require "veena.commands.columns"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local term = require "veena.term"
 local topic_kinds = require "veena.commands.topic_kinds"
 
@@ -20,19 +21,10 @@ local function print_facts(facts)
   output.facts(present)
 end
 
----@type fun(list: veena.Column[], record: table)
-local function print_record(list, record)
-  local facts = {}
-  for i, column in ipairs(list) do
-    facts[i] = { (column.name:gsub("_", " ")), columns.show(column, record) }
-  end
-  print_facts(facts)
-end
-
 -- Prints rows that are keyed by title. `layout` may name the columns that are `optional`, and so omitted if they are
 -- empty, and those that are `spare` on a narrow terminal. `widths` and the result are as in output.table.
 local function print_rows(titles, rows, layout, widths)
-  local shown, cells, spare = {}, {}, {}
+  local shown, values, spare = {}, {}, {}
   for _, title in ipairs(titles) do
     local is_needed = not (layout.optional or {})[title]
     for _, row in ipairs(rows) do
@@ -46,12 +38,12 @@ local function print_rows(titles, rows, layout, widths)
     end
   end
   for r, row in ipairs(rows) do
-    cells[r] = {}
+    values[r] = {}
     for i, title in ipairs(shown) do
-      cells[r][i] = row[title]
+      values[r][i] = row[title]
     end
   end
-  return output.table(shown, cells, spare, widths)
+  return output.table(shown, values, spare, widths)
 end
 
 -- ---- partitions ----
@@ -135,7 +127,7 @@ end
 ---@param assignments table[]
 ---@param routes? table[] of a stateless topic
 function tables.topic(t, assignments, routes)
-  print_record(columns.TOPIC, t)
+  print_facts(cells.facts(columns.TOPIC, t))
   local rows = partition_rows(assignments)
   if not rows[1] then
     return
@@ -161,7 +153,7 @@ local MEMBER_TITLES = { "ID", "KIND", "SITE", "STATE", "LEADERS", "REPLICAS", "S
 function tables.members(members)
   local rows = {}
   for i, m in ipairs(members) do
-    rows[i] = columns.row(columns.MEMBER, m)
+    rows[i] = cells.row(columns.MEMBER, m)
   end
   print_rows(MEMBER_TITLES, rows,
     { optional = { SITE = true, SHARDS = true }, spare = { HEARTBEAT = true, ADDRESS = true } })
@@ -169,7 +161,7 @@ end
 
 ---@param m table
 function tables.member(m)
-  print_record(columns.MEMBER, m)
+  print_facts(cells.facts(columns.MEMBER, m))
 end
 
 return tables

@@ -1,13 +1,35 @@
 -- `veena tokens`: create, list and revoke bearer tokens.
 
+local cells = require "veena.records.cells"
 local guard = require "veena.commands.guard"
 local http = require "veena.http"
-local output = require "veena.output"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
 
 ---@param ms integer?
 local function format_time(ms)
   return ms and os.date("!%Y-%m-%d %H:%M:%S UTC", ms // 1000) or "never"
 end
+
+local EXPIRES = { name = "expires", read = function(record) return format_time(record.expires_at_ms) end }
+
+local TOKEN = kinds.columns("token", {
+  { name = "id" },
+  cells.renamed("user", "username"),
+  { name = "state", read = function(token) return token.expired and "expired" or "active" end },
+  { name = "created", read = function(token) return format_time(token.created_at_ms) end },
+  EXPIRES,
+  { name = "note" },
+})
+
+local LOGIN = kinds.columns("login", {
+  cells.renamed("broker", "member"),
+  { name = "live", show = output.yes_no },
+  cells.renamed("user", "username"),
+  { name = "token", read = function(login) return login.token_id end, placeholder = "(password)" },
+  EXPIRES,
+  { name = "problem" },
+})
 
 ---@param c table
 ---@param call table
@@ -28,12 +50,7 @@ local function list(c, call)
   local tokens, pages = c:pages("/v1/tokens", { username = call.args[1] }, "tokens")
   output.pages(call, tokens, pages, function()
     table.sort(tokens, function(a, b) return a.created_at_ms < b.created_at_ms end)
-    local rows = {}
-    for i, t in ipairs(tokens) do
-      rows[i] = { t.id, t.username, t.expired and "expired" or "active", format_time(t.created_at_ms),
-        format_time(t.expires_at_ms), t.note }
-    end
-    output.table({ "ID", "USER", "STATE", "CREATED", "EXPIRES", "NOTE" }, rows)
+    output.table(cells.table(TOKEN, tokens))
   end)
 end
 
@@ -42,12 +59,7 @@ end
 local function list_logins(c, call)
   local body, response = c:call("GET", "/v1/logins")
   output.answer(call, body.logins, response, function()
-    local rows = {}
-    for i, l in ipairs(body.logins) do
-      rows[i] = { l.member, output.yes_no(l.live), l.username, l.token_id or "(password)", format_time(l.expires_at_ms),
-        l.problem }
-    end
-    output.table({ "BROKER", "LIVE", "USER", "TOKEN", "EXPIRES", "PROBLEM" }, rows)
+    output.table(cells.table(LOGIN, body.logins))
   end)
 end
 
@@ -64,6 +76,7 @@ return function(verb)
     name = "tokens list",
     alias = "tokens",
     args = { "[USER]" },
+    returns = "token[]",
     about = "List bearer tokens",
     example = "veena tokens list brokers",
     run = list,
@@ -71,6 +84,7 @@ return function(verb)
 
   verb{
     name = "logins",
+    returns = "login[]",
     about = "List the user and token that each broker uses",
     example = "veena logins",
     run = list_logins,
@@ -79,6 +93,7 @@ return function(verb)
   verb{
     name = "tokens create",
     args = { "USER" },
+    returns = "token|new_token",
     options = {
       { name = "ttl", kind = "duration", help = "Lifetime, such as 90d; by default the token does not expire" },
       { name = "note", kind = "text", help = "What the token is for" },
@@ -91,6 +106,7 @@ return function(verb)
   verb{
     name = "tokens revoke",
     args = { "ID" },
+    returns = "dry_run",
     about = "Revoke a token and end its watches",
     example = "veena tokens revoke 5f0c2a9d41be7e63",
     request = function(_, call)

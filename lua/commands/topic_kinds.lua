@@ -1,10 +1,10 @@
 -- The words for a topic's kind on a terminal. A stateless topic has shards and workers, and neither replicas nor data.
 --
--- Piped output keeps the words of earlier releases, which are those of a stored topic.
+-- Piped output always has the words of a stored topic, because scripts read them.
 
 local client = require "veena.client"
 local json = require "veena.json"
-local output = require "veena.output"
+local output = require "veena.text.output"
 
 local topic_kinds = {}
 
@@ -12,15 +12,15 @@ local topic_kinds = {}
 ---@field is_stateless boolean
 ---@field partition string
 ---@field leader string
----@field replicas string
+---@field replica string
 ---@field holds string what a member does with a partition
 ---@field delete_question string a format for the topic's name
 
 ---@type veena.TopicKind
-local STORED = { is_stateless = false, partition = "partition", leader = "leader", replicas = "replicas",
+local STORED = { is_stateless = false, partition = "partition", leader = "leader", replica = "replica",
   holds = "has a replica of", delete_question = "delete topic %q and all its data?" }
 ---@type veena.TopicKind
-local STATELESS = { is_stateless = true, partition = "shard", leader = "worker", replicas = "shards",
+local STATELESS = { is_stateless = true, partition = "shard", leader = "worker", replica = "shard",
   holds = "runs", delete_question = "delete topic %q and stop its shards?" }
 
 ---@param record { stateless: boolean?, kind: string? }? a topic, an assignment or a member

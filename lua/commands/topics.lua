@@ -1,15 +1,15 @@
 -- The commands that list, show, create, alter and delete topics.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 local desired = require "veena.commands.desired_state"
 local fanout = require "veena.commands.children_and_schemas"
 local guard = require "veena.commands.guard"
 local json = require "veena.json"
-local output = require "veena.output"
-local selector = require "veena.selector"
+local output = require "veena.text.output"
+local selector = require "veena.client.selector"
 local topic_kinds = require "veena.commands.topic_kinds"
 
 local topic_path = client.topic_path
@@ -113,7 +113,7 @@ local function add_shard_cells(c, t, rows)
   local routes = c:call("GET", topic_path(t.name, "routes")).routes
   for _, row in ipairs(rows) do
     local route = routes[row[1] + 1] or {}
-    row[4] = route.alive and "running" or route.fault or "unplaced"
+    row[4] = route.alive and "running" or route.fault or t.stopped and "stopped" or "unplaced"
     row[5] = route.addr ~= "" and route.addr or nil
   end
 end
@@ -132,6 +132,7 @@ local function show_topic(t, c)
   local created = { "created", os.date("!%Y-%m-%d %H:%M:%S UTC", t.created_at) }
   output.facts(t.stateless and {
     { "name", t.name }, { "id", t.id }, { "partitions", t.partitions }, { "stateless", "yes" },
+    { "stopped", t.stopped and "yes" or nil },
     { "write without lease", t.write_without_lease and "yes" or "no" }, { "owner", t.owner },
     { "labels", fanout.show_labels(t.labels) }, created,
   } or {
@@ -169,7 +170,8 @@ end
 local function show_topics(topics)
   local rows, titles = {}, { "NAME", "PARTITIONS", "RETENTION", "ROLE", "LABELS" }
   for i, t in ipairs(topics) do
-    rows[i] = { t.name, t.partitions, t.stateless and "stateless" or retention(t.retention_ms), role(t),
+    local kind = t.stopped and "stopped" or "stateless"
+    rows[i] = { t.name, t.partitions, t.stateless and kind or retention(t.retention_ms), role(t),
       fanout.show_labels(t.labels), t.replicas }
     titles[6] = titles[6] or (t.replicas or 1) > 1 and "REPLICAS" or nil
   end
@@ -236,23 +238,34 @@ local function describe_replicas(t, waiting, fewest)
   if fewest < wanted then
     return ("only %d of %d replicas could be placed; run %s"):format(fewest, wanted, command_line.hint("why", t.name))
   elseif wanted > 1 then
-    return ("each partition %s %d replicas"):format(has, wanted)
+    return ("each partition %s %d replicas, and a write needs %d in sync"):format(has, wanted, t.min_in_sync or 1)
   end
   return ("each partition %s 1 replica, so it cannot fail over; --replicas adds more"):format(has)
+end
+
+---Asks the server how many replicas it would give the topic, if that had the default number of partitions.
+---@param c table
+---@param record table
+---@return integer
+local function ask_default_replicas(c, record)
+  local sample = { name = record.name, labels = record.labels, parent = record.parent }
+  local result = c:call("POST", "/v1/topics?dry_run=true", sample)
+  return (result.intents[1] or {}).replica_count or 1
 end
 
 local create = {
   name = "topics create",
   args = { "NAME" },
+  returns = "topic|topic_detail",
   options = CREATE_OPTIONS,
   about = "Create a topic and place its partitions",
   example = "veena topics create orders --partitions 12",
-  request = function(_, call)
+  request = function(c, call)
     local record = client.fields(call.options, names_of(CREATE_FIELDS))
     record.name, record.labels = call.args[1], call.options.labels and fanout.read_labels(call.options.labels)
     -- The API keeps Narad's minimum of three partitions unless the request names the replicas.
     if (record.partitions == 1 or record.partitions == 2) and not record.stateless then
-      record.replicas = record.replicas or 1
+      record.replicas = record.replicas or ask_default_replicas(c, record)
     end
     return { method = "POST", path = "/v1/topics", body = topic_body(call, record),
       what = "creating topic " .. record.name, may_stop_writes = changes.may_stop_writes("POST", record) }
@@ -267,9 +280,10 @@ local create = {
       if not t.stateless then
         io.stderr:write(describe_replicas(t, waiting, fewest), "\n")
       end
-      if waiting > 0 then
-        local lack = t.stateless and "shards have no worker" or "partitions have no leader"
-        print(("%d %s yet; run %s"):format(waiting, output.is_for_terminal() and lack or "partitions have no owner",
+      if waiting > 0 and not t.stopped then
+        local kind = topic_kinds.of(t)
+        local subject = kind.partition .. (waiting == 1 and " has" or "s have")
+        print(("%d %s no %s yet; run %s"):format(waiting, subject, output.is_for_terminal() and kind.leader or "owner",
           command_line.hint("why", t.name)))
       end
     end)
@@ -279,6 +293,7 @@ local create = {
 local alter = {
   name = "topics alter",
   args = { "NAME" },
+  returns = "topic|topic_detail",
   options = ALTER_OPTIONS,
   about = "Change retention, partition count or other settings",
   example = "veena topics alter orders --retention-ms 0",
@@ -298,7 +313,7 @@ local alter = {
       what = "altering topic " .. name, may_stop_writes = changes.may_stop_writes("PATCH", change),
       state = change.labels and { topic_labels = { [name] = change.labels } }, topic_fields = change }
   end,
-  effects = { "outage", "moves", "topic_data" },
+  effects = { "outage", "moves" },
   run = function(c, call, request)
     write_topic(c, call, request, function(t)
       print(("altered %s"):format(t.name))
@@ -313,17 +328,23 @@ local alter = {
 local delete = {
   name = "topics delete",
   args = { "NAME" },
+  returns = "dry_run",
   options = { changes.DRY_RUN },
   about = "Delete a topic with its assignments and schemas",
   example = "veena topics delete orders",
   run = function(c, call)
     local name = call.args[1]
-    local kind = topic_kinds.read(c, name)
+    local is_quiet = call.options["dry-run"] or call.global.json or call.is_function
+    local first ---@type table?
+    if not is_quiet or output.is_for_terminal() then
+      first = client.try(c.call, c, "GET", topic_path(name, "partitions/0"))
+    end
+    local kind = topic_kinds.of(first)
     changes.remove(c, call, topic_path(name), {
       confirm = changes.confirm, question = kind.delete_question:format(name),
       what = "deleting topic " .. name, done = "deleted " .. name,
     })
-    if not (kind.is_stateless or call.options["dry-run"] or call.global.json or call.is_function) then
+    if not (is_quiet or first and first.stateless) then
       io.stderr:write("if it stored data that you need, run ", command_line.hint("topics", "undelete", name),
         " or `veena recovery hold` before the brokers delete it, by default in 10 minutes\n")
     end

@@ -2,13 +2,14 @@
 --
 -- Each step looks at the cluster first, so the command can be run again after a failure.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 local dry_run = require "veena.commands.dry_run"
 local dump = require "veena.commands.dump"
+local guard = require "veena.commands.guard"
 local json = require "veena.json"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local reports = require "veena.commands.undelete_reports"
 local settings = require "veena.commands.undelete_settings"
 
@@ -239,7 +240,7 @@ local function describe_kept_settings(c, name, raised)
     .. "applies to the old records"):format(name, exception, retention)
 end
 
--- A file may be older than the deletion, and a leader before 0.8.0 raises no setting of a newer topic.
+-- A file may be older than the deletion.
 ---@param recorded table<string, any>
 local function warn_of_lowered_settings(c, name, recorded)
   local topic = c:call("GET", client.topic_path(name) .. "?consistency=strong")
@@ -252,7 +253,7 @@ end
 
 -- Has an adoption created the topic during this hold?
 local function has_guesses(report)
-  local first = (report.settings or {})[1]
+  local first = report.settings[1]
   return first ~= nil and first.is_adopted
 end
 
@@ -273,11 +274,10 @@ local function plan_undelete(c, call, report, entries)
   plan.steps = entries and dump.plan_topic(c, COMMAND, file, entries)
   plan.adoption = adoption
   plan.recorded = record and record.settings
-  local has_floor = plan.recorded and record.awaited -- Servers before 0.8.0 keep all settings of a newer topic.
-  if has_floor then
+  if plan.recorded then
     body.keep_settings = json.array(settings.list_given(entries or {}))
   end
-  if has_floor and topic and not entries then
+  if plan.recorded and topic and not entries then
     plan.raised = settings.list_shortfalls(topic, plan.recorded)
   end
   if adoption then
@@ -436,6 +436,9 @@ local function undelete(c, call)
   local prepared = hold_and_prepare(c, call, name)
   local plan = prepared.plan
   local entries = prepared.entries
+  if plan.steps and plan.is_back then -- The file would change a topic that is in use.
+    guard.review(c, call, {}, { method = "PATCH", path = "/v1/topics", what = "undeleting", steps = plan.steps })
+  end
   local resumed = 0
   if plan.steps and not plan.is_back then
     adopt_with_file(c, call, plan.body, plan.steps)
@@ -481,6 +484,7 @@ end
 
 return {
   name = COMMAND,
+  returns = "recovery",
   args = { "NAME" },
   options = {
     { name = "from", kind = "text", value = "FILE", help = "Take its settings and schemas from this backup or dump" },

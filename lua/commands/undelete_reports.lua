@@ -13,7 +13,7 @@ local reports = {}
 ---@class undelete.Record the servers' record of a deletion
 ---@field topic_id string
 ---@field members string[] the replicas at the deletion, and those of the topic that has the name now
----@field awaited string[]? the same without the replicas that were out of sync; servers before 0.8.0 omit it
+---@field awaited string[] the same without the replicas that were out of sync
 ---@field settings table<string, any>? nil if the topic is back already
 
 ---@param c table
@@ -46,7 +46,7 @@ local function list_unreported(report, id, field)
   local records = reports.list_records(report, id)
   local is_listed = {}
   for _, record in ipairs(records) do
-    for _, member in ipairs(record[field] or record.members) do
+    for _, member in ipairs(record[field]) do
       is_listed[member] = true
     end
   end
@@ -176,7 +176,7 @@ function reports.await_running_brokers(c, wait_s)
   local began = os.time()
   while true do
     local report = c:call("GET", "/v1/recovery")
-    local awaited = report.members_at_risk or report.waiting_for
+    local awaited = report.members_at_risk
     if os.time() - began < HEARTBEAT_WAIT_S then
       awaited = report.waiting_for
     end

@@ -3,15 +3,17 @@
 -- A password is never a word of the command line, where others on the machine could read it: it is asked for on the
 -- terminal, or comes from a file or from standard input.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
+local cells = require "veena.records.cells"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local credentials = require "veena.credentials"
+local credentials = require "veena.client.credentials"
 local grants = require "veena.commands.grants"
 local guard = require "veena.commands.guard"
 local http = require "veena.http"
-local output = require "veena.output"
-local question = require "veena.question"
+local kinds = require "veena.records.kinds"
+local output = require "veena.text.output"
+local question = require "veena.text.question"
 local term = require "veena.term"
 
 local PASSWORD_OPTIONS = {
@@ -39,6 +41,14 @@ end
 local function time_of(ms)
   return ms and ms > 0 and os.date("!%Y-%m-%d %H:%M:%S UTC", ms // 1000) or nil
 end
+
+local NAME = cells.renamed("name", "username")
+local GRANTS = { name = "grants", read = function(user) return rawget(user, "grants") or {} end,
+  show = function(_, user) return show_grants(user) end }
+local CREATED = { name = "created", read = function(user) return time_of(user.created_at_ms) end }
+local CHANGED = { name = "changed", read = function(user) return time_of(user.updated_at_ms) end }
+local USER_ROW = { NAME, GRANTS, CREATED }
+local USER_FACTS = kinds.columns("user", { NAME, GRANTS, CREATED, CHANGED })
 
 -- ---- passwords ----
 
@@ -120,16 +130,13 @@ return function(verb)
   verb{
     name = "users list",
     alias = "users",
+    returns = "user[]",
     about = "List users and their grants",
     example = "veena users",
     run = function(c, call)
       local users, answer = c:call("GET", "/v1/users")
       output.answer(call, users, answer, function()
-        local rows = {}
-        for i, u in ipairs(users) do
-          rows[i] = { u.username, show_grants(u), time_of(u.created_at_ms) }
-        end
-        output.table({ "NAME", "GRANTS", "CREATED" }, rows)
+        output.table(cells.table(USER_ROW, users))
       end)
     end,
   }
@@ -137,15 +144,13 @@ return function(verb)
   verb{
     name = "users get",
     args = { "NAME" },
+    returns = "user",
     about = "Show a user",
     example = "veena users get ann",
     run = function(c, call)
       local user, answer = c:call("GET", user_path(call.args[1]))
       output.answer(call, user, answer, function(u)
-        output.facts{
-          { "name", u.username }, { "grants", show_grants(u) }, { "created", time_of(u.created_at_ms) },
-          { "changed", time_of(u.updated_at_ms) },
-        }
+        output.facts(cells.facts(USER_FACTS, u))
       end)
     end,
   }
@@ -153,6 +158,7 @@ return function(verb)
   verb{
     name = "users create",
     args = { "NAME" },
+    returns = "user",
     options = { GRANT_OPTION, table.unpack(PASSWORD_OPTIONS) },
     about = "Create a user",
     example = "veena users create ann --grant 'create:orders*' --grant observe",
@@ -170,6 +176,7 @@ return function(verb)
   verb{
     name = "users grant",
     args = { "NAME" },
+    returns = "user",
     options = {
       GRANT_OPTION,
       { name = "add", kind = "flag", help = "Keep the user's other grants" },
@@ -196,6 +203,7 @@ return function(verb)
   verb{
     name = "users passwd",
     args = { "NAME" },
+    returns = "dry_run",
     options = PASSWORD_OPTIONS,
     about = "Change a user's password",
     example = "veena --user ann users passwd ann",
@@ -217,6 +225,7 @@ return function(verb)
   verb{
     name = "users delete",
     args = { "NAME" },
+    returns = "dry_run",
     about = "Delete a user; only admins can then change their topics",
     example = "veena users delete ann",
     request = function(_, call)

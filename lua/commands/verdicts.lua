@@ -1,7 +1,7 @@
 -- The verdicts of a liveness policy, as `veena simulate` and the review of a push show them.
 
 local faults = require "veena.spec.faults"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local term = require "veena.term"
 
 local verdicts = {}

@@ -1,10 +1,11 @@
 -- `veena watch`: stream the cluster's changes.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
 local json = require "veena.json"
-local output = require "veena.output"
-local staleness = require "veena.staleness"
+local output = require "veena.text.output"
+local plural = require "veena.spec.plural"
+local staleness = require "veena.client.staleness"
 local term = require "veena.term"
 
 local RETRY_S = 10 -- how long a lost stream is looked for at other nodes
@@ -14,7 +15,7 @@ local watch = { DOMAINS = "topics schemas assignments members servers remotes po
 
 local SHOWN = {
   topics = function(r)
-    return ("%d partitions, %s"):format(r.partitions, r.retention_ms == 0 and "retained forever"
+    return ("%s, %s"):format(plural(r.partitions, "partition"), r.retention_ms == 0 and "retained forever"
       or "retention " .. output.duration_ms(r.retention_ms))
   end,
   assignments = function(r)
@@ -189,8 +190,6 @@ function watch.follow(c, query, on_event, on_restart)
     local failure = state.failure or {}
     if state.ended then
       return
-    elseif response and response.status == 400 and state.allow_stale then
-      c:refuse(state.refused, true) -- The server is older than 0.8.0, so its refusal stands.
     elseif response and may_yield_snapshot(query, response) then
       state.refused = response
     elseif response and response.status ~= 200 then

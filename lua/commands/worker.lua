@@ -1,12 +1,13 @@
 -- `veena worker`: run a command for each shard that this worker owns. `veena reload` restarts them.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 
 local GRACE_MS = 10000
 local READY_AFTER_MS, READY_TIMEOUT_MS = 2000, 60000
 local LIVE_INTERVAL_MS, LIVE_TIMEOUT_MS, LIVE_FAILURES = 3000, 3000, 3
+local WARM_TIMEOUT_MS, WARM_LIMIT, WARM_LIMIT_MAX = 600000, 4, 1024
 local NAME_MAX, PORT_MAX, PID_MAX = 50, 65535, 1 << 22
 
 local function usage(format, ...)
@@ -98,6 +99,31 @@ local function read_liveness(o)
   }
 end
 
+---@return worker.WarmupOptions?
+local function read_warmup(o, uv)
+  for _, name in ipairs{ "warm-timeout", "warm-limit", "warm-dir" } do
+    if o[name] and not o.warm then
+      usage("--%s needs --warm", name)
+    end
+  end
+  if not o.warm then
+    return nil
+  elseif not o.warm:find("%S") then
+    usage("--warm must not be empty")
+  elseif (o["warm-timeout"] or 1) <= 0 then
+    usage("--warm-timeout must be positive")
+  elseif (o["warm-limit"] or 1) < 1 or (o["warm-limit"] or 1) > WARM_LIMIT_MAX then
+    usage("--warm-limit must be 1 to %d", WARM_LIMIT_MAX)
+  end
+  local parent = o["warm-dir"] or os.getenv("TMPDIR") or "/var/tmp"
+  local path = uv.fs_realpath(parent)
+  if not (path and uv.fs_stat(path).type == "directory" and uv.fs_access(path, "w")) then
+    client.fail(EXIT.FAILED, ("worker: %s is not a writable directory; choose one with --warm-dir"):format(parent))
+  end
+  return { script = o.warm, timeout_s = (o["warm-timeout"] or WARM_TIMEOUT_MS) / 1000,
+    limit = o["warm-limit"] or WARM_LIMIT, parent = path }
+end
+
 ---@return worker.Signal
 local function read_first_signal(o)
   if o["term-all"] and o["term-main"] then
@@ -110,7 +136,7 @@ local function require_shell(name)
   local has_luv, uv = pcall(require, "luv")
   if not has_luv then
     client.fail(EXIT.FAILED, name .. " needs the Lua module luv; install the package lua-luv")
-  elseif package.loaded["veena.repl"] then
+  elseif package.loaded["veena.repl.main"] then
     client.fail(EXIT.USAGE, ("%s: run %s from a shell"):format(name, command_line.hint(name)))
   end
   return uv
@@ -124,10 +150,13 @@ local function run(c, call)
     usage("--topic is required")
   elseif (o.grace or 0) < 0 then
     usage("--grace must not be negative")
+  elseif (o["handover-wait"] or 0) < 0 then
+    usage("--handover-wait must not be negative")
   elseif o["shard-ports"] and not o.addr then
     usage("--shard-ports needs --addr HOST:PORT, with the port of shard 0")
   elseif not is_executable(uv, call.args[1]) then
-    usage("%s is not an executable file", call.args[1])
+    -- It may be on a late mount, and the unit does not restart after a usage error.
+    client.fail(EXIT.FAILED, ("worker: %s is not an executable file"):format(call.args[1]))
   end
   if o.addr and (o.addr:find("^0%.0%.0%.0:") or o.addr:find("^%[::%]:")) then
     io.stderr:write(("warning: routes will show --addr %s, which other hosts cannot reach; use this host's address\n")
@@ -135,17 +164,19 @@ local function run(c, call)
   end
   local host = uv.os_gethostname():gsub("[^%w._-]", "-"):sub(1, NAME_MAX)
   client.current = c
-  require("veena.worker").run{
+  require("veena.worker.main").run{
     argv = call.args,
     grace_s = (o.grace or GRACE_MS) / 1000,
     first_signal = read_first_signal(o),
     startup = read_startup(o),
     liveness = read_liveness(o),
-    first_port = o["shard-ports"] and read_address("addr", o.addr).port,
+    warmup = read_warmup(o, uv),
+    handover_wait_s = o["handover-wait"] and o["handover-wait"] / 1000,
+    first_address = o["shard-ports"] and read_address("addr", o.addr),
     has_prefix = not o["no-prefix"],
     probes = o.http and read_address("http", o.http),
     registration = { topics = o.topic, name = o.name or host ~= "" and host or nil, addr = o.addr,
-      tags = read_tags(o.tag) },
+      tags = read_tags(o.tag), knows_patterns = table.concat(o.topic):find("*", 1, true) and true },
   }
 end
 
@@ -179,8 +210,17 @@ local worker = {
   runs_program = true,
   args = { "COMMAND..." },
   options = {
-    { name = "topic", kind = "list", value = "TOPIC", help = "A stateless topic to serve; required, repeatable" },
+    { name = "topic", kind = "list", value = "TOPIC",
+      help = "A stateless topic to serve, or a pattern such as 'tenant.*'; required, repeatable" },
     { name = "grace", kind = "duration", help = "Time from SIGTERM to SIGKILL in a planned handover; default 10s" },
+    { name = "handover-wait", kind = "duration",
+      help = "How long a stopping worker keeps a shard until its successor is warm; default: one lease" },
+    { name = "warm", kind = "text", value = "SCRIPT",
+      help = "Run this shell command before each start, and in a move while the old owner still runs" },
+    { name = "warm-dir", kind = "text", value = "DIR",
+      help = "Where each warm-up gets its SHARD_WARM_DIR; default: $TMPDIR, or /var/tmp" },
+    { name = "warm-timeout", kind = "duration", help = "A warm-up that takes longer has failed; default 10m" },
+    { name = "warm-limit", kind = "integer", help = "How many moves this worker warms up for at once; default 4" },
     { name = "term-main", kind = "flag",
       help = "Send SIGTERM first to the command's own process alone, as Celery needs" },
     { name = "term-all", kind = "flag",

@@ -4,7 +4,7 @@ local client = require "veena.client"
 local http = require "veena.http"
 local json = require "veena.json"
 local selectors = require "veena.spec.selectors"
-local terminal = require "veena.terminal"
+local terminal = require "veena.text.terminal"
 
 local worker_names = {}
 

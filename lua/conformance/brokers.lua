@@ -9,7 +9,6 @@ local LONG_LEASE = 8 -- times the short one
 ---@param w conformance.World
 ---@param scenario conformance.Scenario
 local function play(w, scenario)
-  w.servers.env = scenario.server_env
   w.servers:create(w.options.failover_s * (scenario.short and 1 or LONG_LEASE))
   if scenario.number then
     w:pause_rebalance()

@@ -54,21 +54,9 @@ local function rule_of(suite, name)
   end
 end
 
--- veena may accept fewer features than the broker declares, as the servers of `old-servers` do.
-local function declares(c, feature)
-  for _, request in ipairs(c:sent("register")) do
-    for _, name in ipairs(type(request.body.features) == "table" and request.body.features or {}) do
-      if name == feature then
-        return true
-      end
-    end
-  end
-  return false
-end
-
 local function describe_gap(c)
   return c.is_opaque and "the conversation with veena: the tester could not parse it" or
-    next(c.features) and not declares(c, "protocol_4") and
+    next(c.features) and not c.features.protocol_4 and
     "the lease and in-sync set at each acknowledgement: the broker does not declare protocol_4" or nil
 end
 

@@ -9,7 +9,6 @@
 ---@field number integer? the rule's number
 ---@field brokers integer? 3 by default
 ---@field short boolean? it waits for a lease to run out, so leases are short; otherwise they outlast its faults
----@field server_env table<string, string>? variables for the servers
 ---@field run fun(w: conformance.World) injects the faults; the runner then heals them and checks the logs
 
 ---@type conformance.Scenario[]

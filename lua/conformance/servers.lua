@@ -1,6 +1,6 @@
 -- Three veena servers with authentication, and an admin's requests to them.
 
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 local http = require "veena.http"
 local json = require "veena.json"
 local kit = require "veena.conformance.kit"
@@ -22,7 +22,7 @@ local TIMEOUT_MS = 3000
 ---@field world conformance.World
 ---@field password string of every user
 ---@field token string? the admin's
----@field env table<string, string>? further variables for the servers that start from now on
+---@field max_entry_type integer? keeps the data in the format of an earlier release
 ---@field at integer the server that gets the next request
 local Servers = {}
 Servers.__index = Servers
@@ -93,9 +93,10 @@ function Servers:start(server, ...)
     peers[i] = ("%s@%s:%d"):format(each.id, w.host, each.cluster_port)
   end
   server.process = process.start(w, { w.options.veenad, "--id", server.id, "--data", server.dir,
+    env = { VEENA_MAX_ENTRY_TYPE = self.max_entry_type },
     "--http", w.host .. ":" .. server.http_port, "--cluster", w.host .. ":" .. server.cluster_port,
     "--admin-password-file", w.dir .. "/password", "--cluster-secret-file", w.dir .. "/secret",
-    "--own-partitions", "off", "--http-threads", "1", "--log-format", "text", env = self.env,
+    "--own-partitions", "off", "--http-threads", "1", "--log-format", "text",
     "--member-heartbeat-ms", tostring(w.options.heartbeat_ms or 300),
     "--http-request-ms", "600000", -- The connection of a request that a proxy holds back must stay open.
     table.unpack(... and { ... } or { "--peers", table.concat(peers, ",") }) }, server.dir .. ".log")
@@ -150,11 +151,8 @@ function Servers:create(failover_s)
   self.token = self:call("POST", "/v1/tokens", { username = "admin" }).token
   self:call("PATCH", "/v1/settings", { failover_after_s = failover_s, dead_after_s = 4 * failover_s,
     replica_stall_s = self.world.options.failover_s })
-  -- The scenarios slow brokers down on purpose, and then expect them to keep their roles. An older server
-  -- sets no broker aside, and lacks the parameter or holds the change back.
-  if self:call("POST", "/v1/policies/liveness/try", { show_params = true }).params.set_aside_slow then
-    self:call("PATCH", "/v1/policies/liveness", { params = { set_aside_slow = false } }, "held_back")
-  end
+  -- The scenarios slow brokers down on purpose, and then expect them to keep their roles.
+  self:call("PATCH", "/v1/policies/liveness", { params = { set_aside_slow = false } })
   self:call("POST", "/v1/users", { username = "broker", password = self.password,
     grants = { { action = "member", patterns = { "b*" } } } }, "user_exists")
   kit.write_file(self.world.dir .. "/token", self:call("POST", "/v1/tokens", { username = "broker" }).token .. "\n")
@@ -213,15 +211,8 @@ function Servers:rebuild(how)
     assert(os.rename(first.dir .. ".old", first.dir))
     veena(self, "recover", "--data", first.dir, "--id", first.id)
   end
-  -- No server runs, so the check for another cluster would only prolong the outage. An older veenad ignores this
-  -- variable, whereas it would reject the flag.
-  local env = self.env
-  self.env = { VEENA_ALLOW_SECOND_CLUSTER = "on" }
-  for name, value in pairs(env or {}) do
-    self.env[name] = value
-  end
-  self:start(first, "--bootstrap")
-  self.env = env
+  -- No server runs, so the check for another cluster would only prolong the outage.
+  self:start(first, "--bootstrap", "--allow-second-cluster")
   self:wait_ready(first)
   for i = 2, #self do
     self:start(self[i], "--join", self.world.host .. ":" .. first.cluster_port)

@@ -1,8 +1,8 @@
 -- Reads a cluster's configuration as dump entries.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local format = require "veena.dump.format"
 local json = require "veena.json"
 local offline = require "veena.offline"

@@ -1,8 +1,8 @@
 -- The dump format: one JSON object per line, with sorted keys.
 
-local files = require "veena.files"
+local files = require "veena.client.files"
 local json = require "veena.json"
-local json_errors = require "veena.json_errors"
+local json_errors = require "veena.text.json_errors"
 
 ---@alias veena.DumpEntry table<string, any> The fields of a line. An entry from a file also has its `line` number.
 ---@alias veena.DumpProblem { line: integer, message: string }
@@ -212,7 +212,7 @@ local function has_infinity(values)
   return false
 end
 
----Iterates over the lines, with any kind of line ending, and without a byte order mark.
+---Iterates over the lines, with any kind of line ending. Files that were joined by `cat` leave their marks inside.
 ---@param text string
 ---@return fun(): string?
 local function each_line(text)
@@ -238,7 +238,7 @@ end
 ---@param all boolean? accept policies and users
 ---@return veena.DumpEntry[], veena.DumpProblem[]
 function format.parse(text, path, all)
-  if text:find("^\xFF\xFE") or text:find("^\xFE\xFF") or text:find("^.?\0") then
+  if text:find("^.?\0") then
     return {}, { { line = 1, message = "the file is not UTF-8 text; save it as UTF-8" } }
   end
   local entries, problems, seen, number = {}, {}, {}, 0

@@ -125,10 +125,21 @@ local function check_topic(p, have, body)
     return ("partitions cannot shrink from %d to %d; --allow-grown keeps them"):format(have.partitions, partitions)
   elseif limit and partitions > limit and not p.wanted["setting max_partitions"] then
     return ("partitions: %d exceeds the setting max_partitions (%d)"):format(partitions, limit)
+  elseif after.stopped == true and not after.stateless then
+    return "stopped: only a stateless topic can be stopped"
   elseif after.min_in_sync < 1 or after.min_in_sync > after.replicas then
     return ("min_in_sync: must be between 1 and replicas (%d)"):format(after.replicas)
   end
   return after.write_without_lease and after.unclean and "write_without_lease cannot be combined with unclean" or nil
+end
+
+---@param p veena.LoadPlan
+---@param want veena.DumpEntry
+---@return integer
+local function ask_default_replicas(p, want)
+  local sample = { name = want.name, labels = want.labels, parent = want.parent }
+  local intents = probe(p, "POST", "/v1/topics?dry_run=true", sample).intents or {}
+  return (intents[1] or {}).replica_count or 1
 end
 
 -- Each planner adds the steps for one entry, and returns what is wrong with it, if anything.
@@ -154,7 +165,14 @@ function PLANNERS.topic(p, want, have)
     and body.partitions < have.partitions then
     body.partitions = nil
   end
+  if not (have or want.stateless) or body.replicas then
+    body.min_in_sync = want.min_in_sync -- Without it, the server would choose the minimum for the new count.
+  end
   if not have then
+    if want.min_in_sync and not want.replicas then
+      base = merge_patch(nil, base)
+      base.replicas = ask_default_replicas(p, want)
+    end
     body.replicas = want.replicas -- Even the default allows fewer than three partitions.
     add(p, body.parent and "children" or "topics", want,
       { what = "create topic " .. want.name, method = "POST", path = "/v1/topics", body = body,
@@ -259,6 +277,9 @@ end
 function PLANNERS.setting(p, want, have)
   local min, max = rules.setting_range(want.name)
   local value = want.value
+  if want.name == "replica_lag" and value == 0 and not (have and have.value == 0) then
+    value = json.null -- The server stores nothing for a limit that is off.
+  end
   if spec.fleet_defaults[want.name] then
     return value ~= json.null and rules.check_fleet(want.name, json.encode(value)) or nil
   elseif not min then
@@ -290,6 +311,11 @@ function PLANNERS.policy(p, want, have)
   elseif want.source ~= nil and not (want.source == have.source and format.equal(have.lib or {}, want.lib or {})) then
     body.source, body.lib = want.source, want.lib or {}
     step.what, step.method, step.body = "push policy " .. want.name, "PUT", body
+  elseif params and type(have.source) == "string" and (want.name == "placement" or want.name == "layout") then
+    -- Only a push restores a value of the layout's or of the fleet's that the placement policy had.
+    body.source = have.source
+    body.lib = have.lib or {}
+    step.what, step.method, step.body = ("alter policy %s: %s"):format(want.name, format.encode(params)), "PUT", body
   elseif params then
     step.what, step.method, step.body = ("alter policy %s: %s"):format(want.name, format.encode(params)), "PATCH", body
   else

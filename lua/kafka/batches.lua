@@ -5,7 +5,9 @@ local batches = {}
 ---@class veena.BatchLimits
 ---@field moves integer the most replicas that one broker receives, and the most that it sends
 ---@field bytes number likewise for their size
----@field targets? number a batch is full once this many brokers have reached `moves`; batches.divide sets it
+---@field partitions integer the most in a batch, whether or not they copy anything
+---@field targets? number a batch is full once this many brokers have received `moves`; batches.divide sets it
+---@field sources? number or once this many have sent that many
 
 ---@class veena.KafkaBatch: { [integer]: veena.KafkaChange }
 ---@field excess? string why it is over the limits
@@ -49,9 +51,10 @@ end
 local function take_fitting(candidates, limits, take_space)
   local batch, sent, received = {}, {}, {}
   local open_targets = limits.targets
+  local open_sources = limits.sources
   for _, change in ipairs(candidates) do
-    if open_targets == 0 then
-      break -- A new broker gets thousands of replicas, and each batch would otherwise read them all.
+    if open_targets == 0 or open_sources == 0 or #batch == limits.partitions then
+      break -- One broker can get or send thousands of replicas, and each batch would otherwise read them all.
     elseif fits(change, sent, received, limits) and take_space(change) then
       local bytes = change.partition.bytes or 0
       table.insert(batch, change)
@@ -60,6 +63,9 @@ local function take_fitting(candidates, limits, take_space)
         add_load(sent, change.source, 1, bytes)
         if received[id].moves == limits.moves then
           open_targets = open_targets - 1
+        end
+        if sent[change.source].moves == limits.moves then
+          open_sources = open_sources - 1
         end
       end
       if #change.added > limits.moves or #change.added * bytes > limits.bytes then
@@ -112,10 +118,14 @@ end
 
 -- Some changes are permitted only together, such as an exchange between two full brokers. All of them together always
 -- are, because that is the result of the simulation.
-local function take_enough(pending, guard, rule)
+local function take_enough(pending, limits, guard, rule)
   local batch = { pending[1] }
   repeat
-    batch = table.move(pending, 1, math.min(2 * #batch, #pending), 1, {})
+    local size = math.min(2 * #batch, #pending)
+    if #batch < limits.partitions then
+      size = math.min(size, limits.partitions)
+    end
+    batch = table.move(pending, 1, size, 1, {})
   until #batch == #pending or not guard.find(batch)
   batch.excess = ("a smaller batch would break the rule %s"):format(rule)
   return batch
@@ -133,7 +143,7 @@ local function choose_batch(pending, limits, guard, levels)
     end
     candidates = remove_all(candidates, list_deferred(batch, breaks_rule))
     if not candidates[1] then
-      return take_enough(pending, guard, rule)
+      return take_enough(pending, limits, guard, rule)
     end
   end
 end
@@ -156,21 +166,39 @@ local function group_changes(changes)
   return { table.move(copying, 1, #copying, #repairs + 1, repairs), others, waiting }
 end
 
----Counts the brokers that receive replicas. A change that copies nothing fits into any batch, so it counts as infinite.
+---What the pending changes have yet to copy.
+---@class veena.KafkaBacklog
+---@field receiving table<string, integer> replicas by broker
+---@field sending table<string, integer>
+---@field without_copy integer changes
+
+---@param backlog veena.KafkaBacklog
 ---@param changes veena.KafkaChange[]
----@return number
-local function count_targets(changes)
-  local is_target = {}
-  local count = 0
+---@param sign 1|-1
+local function add_to_backlog(backlog, changes, sign)
   for _, change in ipairs(changes) do
     if not change.added[1] then
-      return math.huge
+      backlog.without_copy = backlog.without_copy + sign
     end
     for _, id in ipairs(change.added) do
-      if not is_target[id] then
-        is_target[id] = true
-        count = count + 1
-      end
+      backlog.receiving[id] = (backlog.receiving[id] or 0) + sign
+      backlog.sending[change.source] = (backlog.sending[change.source] or 0) + sign
+    end
+  end
+end
+
+---A change that copies nothing needs no broker, so it counts as infinite.
+---@param backlog veena.KafkaBacklog
+---@param replicas table<string, integer> by broker
+---@return number
+local function count_brokers(backlog, replicas)
+  if backlog.without_copy > 0 then
+    return math.huge
+  end
+  local count = 0
+  for _, left in pairs(replicas) do
+    if left > 0 then
+      count = count + 1
     end
   end
   return count
@@ -183,10 +211,13 @@ end
 ---@return veena.KafkaBatch[]
 function batches.divide(changes, limits, guard, levels)
   local list, pending = {}, {}
+  local backlog = { receiving = {}, sending = {}, without_copy = 0 }
   for _, group in ipairs(group_changes(changes)) do
     table.move(group, 1, #group, #pending + 1, pending)
-    limits = { moves = limits.moves, bytes = limits.bytes, targets = count_targets(pending) }
+    add_to_backlog(backlog, group, 1)
     while pending[1] do
+      limits = { moves = limits.moves, bytes = limits.bytes, partitions = limits.partitions,
+        targets = count_brokers(backlog, backlog.receiving), sources = count_brokers(backlog, backlog.sending) }
       local batch = choose_batch(pending, limits, guard, levels)
       if #batch == #pending and batch.excess and guard.find(batch) then
         break -- These changes are permitted only together with some of the next group.
@@ -195,6 +226,7 @@ function batches.divide(changes, limits, guard, levels)
       batch.overfill = levels:apply(batch)
       table.insert(list, batch)
       pending = remove_all(pending, batch)
+      add_to_backlog(backlog, batch, -1)
     end
   end
   return list

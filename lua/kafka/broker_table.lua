@@ -2,6 +2,7 @@
 --
 -- A wrong rack yields a plan that looks safe and is not, so a line that can be read in two ways is an error.
 
+local broker_states = require "veena.kafka.broker_states"
 local cells = require "veena.kafka.cells"
 local text = require "veena.kafka.text"
 
@@ -22,7 +23,7 @@ local IDS = set_of "id broker_id brokerid node_id nodeid"
 local LOOSE_IDS = set_of "broker node"
 local RACKS = set_of "rack broker_rack rack_id rackid rack_name"
 local SITES = set_of "zone az availability_zone availabilityzone site dc datacenter data_center"
-local NEVER_RACKS = set_of "host hostname host_name name address addr ip ip_address endpoint port state endpoint_type"
+local NEVER_RACKS = set_of "host hostname host_name name address addr ip ip_address endpoint port endpoint_type"
 
 local function column_name(title)
   return (title:lower():gsub("[%s.-]+", "_"))
@@ -58,7 +59,8 @@ local function find_rack_column(header, warn)
   end
   local others = {}
   for _, name in ipairs(header.names) do
-    if name ~= header.id and name ~= "" and not NEVER_RACKS[name] and not name:find("capacity") then
+    local is_known = NEVER_RACKS[name] or name:find("capacity") or broker_states.meaning_of_column(name)
+    if name ~= header.id and name ~= "" and not is_known then
       table.insert(others, name)
     end
   end

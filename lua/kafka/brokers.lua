@@ -1,12 +1,12 @@
 -- Read Kafka's brokers from a table, from JSON, or from the output of kafka-broker-api-versions.
 
+local broker_states = require "veena.kafka.broker_states"
 local json = require "veena.json"
-local json_errors = require "veena.json_errors"
+local json_errors = require "veena.text.json_errors"
 local read_table = require "veena.kafka.broker_table"
 local text = require "veena.kafka.text"
 
 local TAG_VALUE_MAX = 256
-local IS_NO_VALUE = { [""] = true, null = true, ["-"] = true, ["n/a"] = true }
 
 -- A broker's line is `HOST:PORT (id: 1 rack: Rack 1 isFenced: false) -> (`. Kafka 3 omits isFenced.
 local function read_api_versions(content)
@@ -37,6 +37,9 @@ local function read_json(content)
       table.insert(brokers, { id = key, rack = value })
     end
   end
+  if not text.is_list(items) then -- A map has no order, and the same files must give the same plan.
+    table.sort(brokers, function(a, b) return (tonumber(a.id) or -1) < (tonumber(b.id) or -1) end)
+  end
   return brokers
 end
 
@@ -52,8 +55,7 @@ end
 local function tags_of(broker)
   local tags = {}
   for name, value in pairs(broker) do
-    local is_scalar = type(value) == "string" or type(value) == "number"
-    if name ~= "id" and is_scalar and not IS_NO_VALUE[tostring(value):lower()] then
+    if name ~= "id" and type(value) ~= "boolean" and text.has_value(value) then
       tags[name] = tostring(value)
       if #tags[name] > TAG_VALUE_MAX or not utf8.len(tags[name]) then
         text.fail(nil, "the %s of broker %s must be UTF-8 text of at most %d bytes", name, broker.id, TAG_VALUE_MAX)
@@ -63,26 +65,43 @@ local function tags_of(broker)
   return tags
 end
 
+---@param id string
+---@param cell veena.StateCell
+---@param warn veena.Warn
+local function warn_about_state(id, cell, warn)
+  if cell.state == "doubtful" then
+    warn("broker %s has '%s' in the column `%s`, so it gets no new replicas; if it is up, write `up` there, or " ..
+      "rename the column", id, cell.value, cell.column)
+  elseif cell.value == "fenced" then
+    warn("broker %s is fenced, so it counts as down", id)
+  else
+    warn("broker %s has '%s' in the column `%s`, so it counts as down; rename the column if it means something else",
+      id, cell.value, cell.column)
+  end
+end
+
 ---@param content string
 ---@param warn veena.Warn
 ---@return veena.KafkaBroker[]
 return function(content, warn)
   local members, is_listed, without_rack = {}, {}, {}
-  for _, broker in ipairs(read_any(content, warn)) do
+  local rows = read_any(content, warn)
+  local states = broker_states.read(rows)
+  for _, broker in ipairs(rows) do
     local id, tags = text.broker_id(broker.id), tags_of(broker)
-    local is_down = (tags.state or ""):lower() == "fenced"
+    local state = states[broker] and states[broker].state
     if not text.is_broker_id(id) then
       text.fail(nil, "the broker id '%s' is not a number", id)
     elseif is_listed[id] then
       text.fail(nil, "the broker id '%s' is listed twice", id)
-    elseif is_down then
-      warn("broker %s is fenced, so it counts as down", id)
+    elseif state then
+      warn_about_state(id, states[broker], warn)
     end
     if not tags.rack then
       table.insert(without_rack, id)
     end
     is_listed[id] = true
-    table.insert(members, { id = id, tags = tags, is_down = is_down })
+    table.insert(members, { id = id, tags = tags, is_down = state == "down", is_doubtful = state == "doubtful" or nil })
   end
   if #members == 0 then
     text.fail(nil, "no broker is listed; expected lines such as `1 rack-a`")

@@ -3,7 +3,7 @@
 -- Kafka deletes an old replica only once the new one is in sync, and the copies of a batch end in any order. So a
 -- batch can use only the space that is free at its start.
 
-local format_bytes = require "veena.format_bytes"
+local format_bytes = require "veena.spec.format_bytes"
 
 ---@class veena.KafkaDisk
 ---@field id string

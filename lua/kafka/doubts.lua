@@ -8,13 +8,6 @@ local text = require "veena.kafka.text"
 
 local doubts = {}
 
----@alias veena.DoubtCode "unlisted"|"failed-disk"|"constraints"
----@alias veena.AddDoubt fun(code: veena.DoubtCode, format: string, ...: any)
-
----The values of --accept.
----@type veena.DoubtCode[]
-doubts.CODES = { "unlisted", "failed-disk", "constraints" }
-
 local SAVE_AGAIN = "save the files again, for all topics and as a user who may describe them"
 
 ---@param ids string[]
@@ -74,7 +67,7 @@ local function find_unknown_partition(fleet, disks, is_partial)
 end
 
 ---@param plan veena.KafkaPlan
----@param add veena.AddDoubt
+---@param add veena.AddGap
 local function check_drains(plan, add)
   local fleet = plan.fleet
   for _, id in ipairs(plan.request.drained) do
@@ -86,17 +79,18 @@ local function check_drains(plan, add)
     end
     local unknown = find_unknown_partition(fleet, disks, is_partial)
     if unlisted[1] then
-      add("unlisted", "broker %s keeps %s that --sizes shows and --from does not, such as %s; %s", id,
+      add({ code = "unlisted", subject = id },
+        "broker %s keeps %s that --sizes shows and --from does not, such as %s; %s", id,
         text.count(#unlisted, "replica"), unlisted[1], SAVE_AGAIN)
     elseif unknown then
-      add("unlisted", "broker %s may keep replicas of partitions that --from lacks, such as %s; %s", id, unknown,
-        SAVE_AGAIN)
+      add({ code = "unlisted", subject = id },
+        "broker %s may keep replicas of partitions that --from lacks, such as %s; %s", id, unknown, SAVE_AGAIN)
     end
   end
 end
 
 ---@param plan veena.KafkaPlan
----@param add veena.AddDoubt
+---@param add veena.AddGap
 local function check_targets(plan, add)
   local received = {}
   for _, change in ipairs(plan.changes) do
@@ -108,14 +102,14 @@ local function check_targets(plan, add)
     local id = broker.id
     local disks = plan.fleet.disks[id]
     if received[id] and disks and disks.error then
-      add("failed-disk", "broker %s would receive %s although one of its log directories has failed; repair it, " ..
-        "or add --drain %s", id, text.count(received[id], "replica"), id)
+      add({ code = "failed-disk", subject = id }, "broker %s would receive %s although one of its log directories " ..
+        "has failed; repair it, or add --drain %s", id, text.count(received[id], "replica"), id)
     end
   end
 end
 
 ---@param plan veena.KafkaPlan
----@param add veena.AddDoubt
+---@param add veena.AddGap
 local function check_constraints(plan, add)
   local count = 0
   local example
@@ -126,26 +120,40 @@ local function check_constraints(plan, add)
     end
   end
   if example then
-    add("constraints", "%s would move without regard to confluent.placement.constraints, such as %s; check that " ..
-      "the new replicas meet them, for example with a rule", text.count(count, "partition"), example)
+    add({ code = "constraints" }, "%s would move without regard to confluent.placement.constraints, such as %s; " ..
+      "check that the new replicas meet them, for example with a rule", text.count(count, "partition"), example)
   end
 end
 
----Returns the doubts that the request has not accepted.
+---To Kafka, `east` and `East` are two racks. If they are one place, two replicas of a partition would fail together.
 ---@param plan veena.KafkaPlan
----@return string[]
-function doubts.list(plan)
-  local list = {}
-  ---@type veena.AddDoubt
-  local function add(code, format, ...)
-    if not plan.request.is_accepted[code] then
-      table.insert(list, ("%s (to go ahead as it is, add --accept %s)"):format(format:format(...), code))
+---@param add veena.AddGap
+local function check_rack_names(plan, add)
+  local first_with = {}
+  local is_seen = {}
+  for _, broker in ipairs(plan.brokers) do
+    local rack = broker.tags.rack
+    if rack and not is_seen[rack] then
+      is_seen[rack] = true
+      local key = rack:lower():gsub("\u{A0}", ""):gsub("%s", "")
+      local first = first_with[key]
+      if first then
+        add({ code = "rack-names" }, "broker %s has the rack '%s', and broker %s has '%s'; if that is one rack, " ..
+          "spell it alike in --members, and in Kafka's broker.rack", first.id, first.tags.rack, broker.id, rack)
+      else
+        first_with[key] = broker
+      end
     end
   end
+end
+
+---@param plan veena.KafkaPlan
+---@param add veena.AddGap
+function doubts.find(plan, add)
   check_drains(plan, add)
   check_targets(plan, add)
   check_constraints(plan, add)
-  return list
+  check_rack_names(plan, add)
 end
 
 return doubts

@@ -1,11 +1,11 @@
 -- Read Kafka's files into one description of the cluster, and check that they fit together.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local add_capacities = require "veena.kafka.capacities"
 local client = require "veena.client"
-local files = require "veena.files"
-local holders = require "veena.holders"
-local output = require "veena.output"
+local files = require "veena.client.files"
+local holders = require "veena.fleets.holders"
+local output = require "veena.text.output"
 local progress = require "veena.progress"
 local read_brokers = require "veena.kafka.brokers"
 local read_log_dirs = require "veena.kafka.log_dirs"
@@ -16,6 +16,7 @@ local text = require "veena.kafka.text"
 ---@field id string
 ---@field tags table<string, string>
 ---@field is_down? boolean
+---@field is_doubtful? boolean its row says neither that it is up nor that it is down
 ---@field bytes? number the space that it uses, and at least the size of its listed partitions
 ---@field capacity? number that of its disks, in bytes; only with --sizes
 ---@field labels? table<string, string> from the scenario
@@ -49,7 +50,7 @@ local function warn(where, message, ...)
 end
 
 local function parse(reader, name, content)
-  content = content or text.decode(files.read(name))
+  content = content or files.read(name)
   local ok, result, more = pcall(reader, content, function(...) warn(name, ...) end)
   if ok then
     return result, more

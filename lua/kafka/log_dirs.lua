@@ -1,7 +1,7 @@
 -- Read the sizes of partitions and brokers from the output of `kafka-log-dirs --describe`.
 
 local json = require "veena.json"
-local json_errors = require "veena.json_errors"
+local json_errors = require "veena.text.json_errors"
 local text = require "veena.kafka.text"
 
 ---What the log directories of one broker hold.

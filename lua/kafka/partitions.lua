@@ -1,7 +1,7 @@
 -- Read Kafka's partitions from reassignment JSON, or from the output of `kafka-topics --describe`.
 
 local json = require "veena.json"
-local json_errors = require "veena.json_errors"
+local json_errors = require "veena.text.json_errors"
 local read_settings = require "veena.kafka.topic_settings"
 local text = require "veena.kafka.text"
 

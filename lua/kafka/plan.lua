@@ -5,7 +5,7 @@
 
 local availability = require "veena.kafka.availability"
 local controller = require "veena.spec.controller"
-local holders = require "veena.holders"
+local holders = require "veena.fleets.holders"
 local layout = require "veena.kafka.layout"
 local text = require "veena.kafka.text"
 

@@ -1,8 +1,10 @@
 -- Write a plan's files: one reassignment, or a folder with batches, their former replicas and the script.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
+local client = require "veena.client"
+local command_line = require "veena.text.command_line"
 local directory = require "veena.directory"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local reassignment = require "veena.kafka.reassignment"
 local replace = require "veena.replace"
 local script = require "veena.kafka.script"
@@ -25,11 +27,14 @@ local plan_files = {}
 
 ---@class veena.FileChange
 ---@field path string
----@field text? string nil removes the file
+---@field text string
 
 -- The former replicas have a folder of their own, so that a user's loop over DIR/*.json does not execute them.
 local UNDO_FOLDER = "undo"
 local SCRIPT = "run.sh"
+local PLAN_FILES = { "^run%.sh$", "^batch%-%d+%.json$", "^before%-%d+%.json$" }
+-- The script and the printed commands leave these behind.
+local TRACES = { "^started$", "^saved%-throttles%.txt$", "^batch%-%d+%.json%.throttles$" }
 
 ---@param plan veena.KafkaPlan
 ---@param changes veena.KafkaBatch
@@ -64,23 +69,57 @@ local function encode_all(plan)
   return reassignment.encode(plan, partitions, plan.change_of)
 end
 
----@param writes veena.FileChange[]
 ---@param dir string
----@param pattern string
-local function add_removals(writes, dir, pattern)
+---@param patterns string[]
+---@return string[] paths of the files whose names match one
+local function list_files(dir, patterns)
+  if not directory.exists(dir) then
+    return {}
+  end
   local names, problem = directory.list(dir)
   if not names then
-    error({ exit = EXIT.FAILED, message = problem, is_write_failure = true }, 0)
+    client.fail(EXIT.FAILED, problem)
   end
+  local paths = {}
   for _, name in ipairs(names) do
-    if name:find(pattern) then
-      table.insert(writes, { path = dir .. "/" .. name })
+    for _, pattern in ipairs(patterns) do
+      if name:find(pattern) then
+        table.insert(paths, dir .. "/" .. name)
+      end
+    end
+  end
+  return paths
+end
+
+---The files of an earlier plan are the way to finish it, to roll it back, and to restore the throttles. So a folder may
+---hold only those that the new plan would write again, and none that shows that they have been used.
+---@param dir string
+---@param writes veena.FileChange[]
+local function refuse_other_plan(dir, writes)
+  local advice = "name a new folder with --batches, or remove this one if you will not run it or roll it back"
+  local traces = list_files(dir, TRACES)
+  if traces[1] then
+    if files.exists(dir .. "/saved-throttles.txt") then
+      advice = ("first restore its throttles with `sh %s --restore-throttles`, and then name a new folder with " ..
+        "--batches"):format(command_line.quote(command_line.path(dir .. "/" .. SCRIPT)))
+    end
+    client.fail(EXIT.FAILED, ("%s holds a plan that has been started, as %s shows; %s"):format(dir, traces[1], advice))
+  end
+  local text_of = {}
+  for _, write in ipairs(writes) do
+    text_of[write.path] = write.text
+  end
+  for _, folder in ipairs{ dir, dir .. "/" .. UNDO_FOLDER } do
+    for _, path in ipairs(list_files(folder, PLAN_FILES)) do
+      if text_of[path] ~= files.read(path) then
+        client.fail(EXIT.FAILED, ("%s holds another plan, in which %s differs; %s"):format(dir, path, advice))
+      end
     end
   end
 end
 
----The earlier script is removed first and the new one appears last, so that no script can run a mix of two plans. It
----names the batches without their folder, so that the folder can be copied to another machine.
+---The script appears last, so that it never lacks a batch. It names the batches without their folder, so that the
+---folder can be copied to another machine.
 ---@param writes veena.FileChange[]
 ---@param plan veena.KafkaPlan
 ---@param dir string
@@ -90,9 +129,6 @@ local function add_batches(writes, plan, dir, batches)
   local number_format = ("%%0%dd"):format(math.max(3, #tostring(#batches)))
   local for_report = {}
   local for_script = {}
-  table.insert(writes, { path = dir .. "/" .. SCRIPT })
-  add_removals(writes, dir, "^batch%-%d+%.json$")
-  add_removals(writes, dir .. "/" .. UNDO_FOLDER, "^before%-%d+%.json$")
   for i, changes in ipairs(batches) do
     local name = ("batch-%s.json"):format(number_format:format(i))
     local undo_name = ("%s/before-%s.json"):format(UNDO_FOLDER, number_format:format(i))
@@ -106,7 +142,8 @@ local function add_batches(writes, plan, dir, batches)
     table.insert(writes, { path = summary.undo_file, text = reassignment.encode(plan, partitions, {}) })
     for_report[i] = summary
     for_script[i] = { partitions = summary.partitions, moves = summary.moves, bytes = summary.bytes,
-      awaits = summary.awaits, commands = script.list_steps(plan, changes, name) }
+      awaits = summary.awaits, is_throttled = summary.save_command ~= nil,
+      commands = script.list_steps(plan, changes, name) }
   end
   table.insert(writes, { path = dir .. "/" .. SCRIPT, text = script.build(plan, for_script) })
   return for_report
@@ -144,40 +181,18 @@ function plan_files.write(plan, out, dir, batches)
   end
   if dir then
     dir = dir:gsub("(.)/+$", "%1")
-    created = make_folders(dir)
     summaries = add_batches(writes, plan, dir, assert(batches))
+    refuse_other_plan(dir, writes)
+    created = make_folders(dir)
   end
   local is_written, problem = replace(writes)
   if not is_written then
     for _, path in ipairs(created) do
       os.remove(path)
     end
-    error({ exit = EXIT.FAILED, message = problem, is_write_failure = true }, 0)
+    client.fail(EXIT.FAILED, problem)
   end
   return summaries
-end
-
----A request that cannot be planned must not leave the script of an earlier one to be run in its place. The batches stay
----until they are replaced, because the throttle of one that is running is removed with its file.
----@param dir? string
-function plan_files.remove_script(dir)
-  if dir then
-    os.remove(dir .. "/" .. SCRIPT)
-  end
-end
-
----Returns a to-be-closed value that removes the script if its block raises an error. Ctrl-C and a failed write say
----nothing against the earlier plan, so that stays whole.
----@param dir? string
----@return table
-function plan_files.remove_script_on_error(dir)
-  local function close(_, problem)
-    local keeps_plan = type(problem) == "table" and (problem.interrupted or problem.is_write_failure)
-    if problem and not keeps_plan then
-      plan_files.remove_script(dir)
-    end
-  end
-  return setmetatable({}, { __close = close })
 end
 
 return plan_files

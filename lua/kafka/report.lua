@@ -1,7 +1,6 @@
 -- Rewrite a simulation's report so that it describes what Kafka would do with the plan.
 
 local availability = require "veena.kafka.availability"
-local gaps = require "veena.kafka.gaps"
 local layout = require "veena.kafka.layout"
 local spec = require "veena.spec"
 local text = require "veena.kafka.text"
@@ -38,20 +37,52 @@ local function add_availability(score, plan, change_of, state_of)
   score.offline, score.below_min_in_sync = #score.offline_partitions, #score.below_min_in_sync_partitions
 end
 
+---Also returns the audit's lines, one for each replica that breaks a rule.
 local function score_layout(plan, run, view)
   local cluster, restore = run.model:show(view), layout.name_restorer(plan.fleet)
   local score = spec.score(cluster)
-  score.violations = spec.audit(run.policies, cluster)
+  local with_list = true
+  local lines
+  score.violations, lines = spec.audit(run.policies, cluster, with_list)
   for _, violation in ipairs(score.violations) do
     violation.example = restore(violation.example)
   end
-  return score
+  return score, lines
+end
+
+---Totals would hide a new violation behind one that the plan corrects. They must do only for a rule of which the first
+---audit has listed a sample.
+---@param before table score
+---@param lines_before string
+---@param lines_after string
+---@return table<string, string> by rule, a partition in which more replicas break it after the plan
+local function find_worsened(before, lines_before, lines_after)
+  local unlisted = {}
+  for _, violation in ipairs(before.violations) do
+    unlisted[violation.goal] = violation.partitions
+  end
+  local replicas = {}
+  for key, rule in lines_before:gmatch("\n([^\t]*\t([^\t]*))") do
+    if not replicas[key] then
+      unlisted[rule] = unlisted[rule] - 1
+    end
+    replicas[key] = (replicas[key] or 0) + 1
+  end
+  local worsened = {}
+  for name, rule, problem in lines_after:gmatch("\n([^\t]*)\t([^\t]*)\t([^\n]*)") do
+    local key = name .. "\t" .. rule
+    replicas[key] = (replicas[key] or 0) - 1
+    if replicas[key] < 0 and (unlisted[rule] or 0) <= 0 and not worsened[rule] then
+      worsened[rule] = name .. ": " .. problem
+    end
+  end
+  return worsened
 end
 
 local function score_without_changes(plan, run, is_up)
-  local score = score_layout(plan, run, plan:layout_with({}, is_up))
+  local score, lines = score_layout(plan, run, plan:layout_with({}, is_up))
   add_availability(score, plan, {}, function(p) return availability.with_brokers(p, is_up) end)
-  return score
+  return score, lines
 end
 
 local function score_restart(plan, run)
@@ -104,19 +135,24 @@ end
 ---@class veena.KafkaRun
 ---@field policies table<string, userdata> by kind
 ---@field model veena.KafkaModel
----@field max_disk number the setting
 
 ---@param report table it is changed in place
 ---@param plan veena.KafkaPlan
 ---@param run veena.KafkaRun
+---@return table<string, string> worsened by rule, a violation that the plan adds
 return function(report, plan, run)
   local request = plan.request
   report.failed, report.stopped, report.restarted = request.failed, request.stopped, request.restarted
   translate_outcome(report, plan)
-  report.before = score_without_changes(plan, run, plan.was_up)
+  local lines_before, lines_after
+  report.before, lines_before = score_without_changes(plan, run, plan.was_up)
   report.during = request.restarted[1] and score_restart(plan, run)
-  report.after = score_layout(plan, run, plan:layout_with(plan.changes, plan.is_up, true))
+  report.after, lines_after = score_layout(plan, run, plan:layout_with(plan.changes, plan.is_up, true))
   add_availability(report.after, plan, plan.change_of, function(p) return final_state(plan, p) end)
   count_changes(report, plan)
-  report.incomplete = gaps.list(report, plan, run.max_disk)
+  local worsened = find_worsened(report.before, lines_before, lines_after)
+  for rule, example in pairs(worsened) do
+    worsened[rule] = layout.name_restorer(plan.fleet)(example)
+  end
+  return worsened
 end

@@ -11,7 +11,9 @@ local text = require "veena.kafka.text"
 ---@field restarted string[] down for a while, and up again when the plan runs
 ---@field is_drained veena.IdSet
 ---@field is_excluded veena.IdSet they keep their replicas, but get no more
----@field is_accepted table<veena.DoubtCode, boolean>
+---@field is_accepted table<string, boolean> the values of --accept
+---@field is_strict? boolean
+---@field is_preview boolean it asks for no change and for no file
 ---@field counts table<string, integer> new numbers of replicas, by topic
 ---@field min_in_sync? integer for the topics that state none
 ---@field minimal? engine.MinimalRequest
@@ -59,8 +61,9 @@ local function check_counts(fleet, request)
   for _, topic in ipairs(fleet.topics) do
     local count, minimum = request.counts[topic.name], topic.settings.min_in_sync or request.min_in_sync or 1
     if count and count < minimum and count < topic.replicas then
-      fail("--replicas: %s would reject writes with %d, because its min.insync.replicas is %d; lower that first",
-        topic.name, count, minimum)
+      fail("--replicas: with %s, %s would be below its min.insync.replicas of %d; lower that first. From Kafka 3.7 " ..
+        "on, it would acknowledge writes with fewer copies than that, and earlier versions reject writes with acks=all",
+        text.count(count, "replica"), topic.name, minimum)
     end
   end
 end
@@ -71,7 +74,7 @@ local function read_minimal(o, brokers, is_excluded)
     if brokers:member(id).status ~= "alive" then
       fail("--fill: broker %s is down, so it can take no replicas; plan again once it is up", id)
     elseif is_excluded[id] then
-      fail("--fill: broker %s is also in --exclude, so it can take no replicas", id)
+      fail("--fill: broker %s is also in --exclude, or its state is in doubt, so it can take no replicas", id)
     end
   end
   local has_changes = o.drain or o.replicas
@@ -96,10 +99,14 @@ return function(fleet, o, replaces_dead)
   end
   local brokers = spec.cluster{ members = members }
   local is_excluded = text.set_of(selectors.select(brokers, o.exclude))
+  for _, broker in ipairs(fleet.brokers) do
+    is_excluded[broker.id] = is_excluded[broker.id] or broker.is_doubtful
+  end
   local request = { drained = selectors.select(brokers, concat(o.drain, replaces_dead and dead or nil)),
     failed = selectors.select(brokers, o.fail), stopped = selectors.select(brokers, o.stop),
     restarted = selectors.select(brokers, concat(o.restart, o.crash)),
-    is_accepted = text.set_of(o.accept or {}), is_excluded = is_excluded,
+    is_accepted = text.set_of(o.accept or {}), is_excluded = is_excluded, is_strict = o.strict,
+    is_preview = not (o.out or o.batches or o.drain or o.replicas or o.fill or o.goal),
     is_drained = {}, counts = read_counts(fleet, o.replicas), min_in_sync = o["min-in-sync"],
     minimal = (o.minimal or o.goal or o.fill) and read_minimal(o, brokers, is_excluded) or nil }
   for _, id in ipairs(request.drained) do

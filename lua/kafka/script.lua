@@ -3,8 +3,8 @@
 local FRAME = require "veena.kafka.script_frame"
 local FUNCTIONS = require "veena.kafka.script_functions"
 local THROTTLES = require "veena.kafka.script_throttles"
-local command_line = require "veena.command_line"
-local format_bytes = require "veena.format_bytes"
+local command_line = require "veena.text.command_line"
+local format_bytes = require "veena.spec.format_bytes"
 local reassignment = require "veena.kafka.reassignment"
 local text = require "veena.kafka.text"
 
@@ -252,7 +252,14 @@ end
 ---@return string
 function script.build(plan, batches)
   local finish = ("\nfinish '%s'\n"):format(table.concat(plan.request.drained, " "))
-  return FRAME .. format_known_topics(plan) .. THROTTLES .. FUNCTIONS .. script.format(plan, batches) .. finish
+  local checks = ""
+  for _, batch in ipairs(batches) do
+    if batch.is_throttled then
+      checks = "\nrequire_configs_tool\n"
+    end
+  end
+  return FRAME .. format_known_topics(plan) .. THROTTLES .. FUNCTIONS .. checks ..
+    script.format(plan, batches) .. finish
 end
 
 return script

@@ -21,6 +21,7 @@ file=      # that batch without the skipped topics
 in_flight= # the batch that Kafka may be working on
 moving=    # the partitions that Kafka was reassigning when it was last asked
 skipped=   # the topics that are gone
+unelected= # the batches whose election has failed
 typed=     # the files in which the printed commands have saved throttles
 described= # the output of kafka-topics, until it is outdated
 is_known=  # set once Kafka has been recognized as the cluster of the plan

@@ -184,6 +184,7 @@ start() {
 			case $* in *" topics --entity-name $topic "*) return ;; esac
 		done
 		case $* in *--execute*) in_flight=$batch ;; esac
+		touch started 2>/dev/null || : # The planner then leaves this folder alone.
 		run "$@" && return
 		if ! { retry describe_topics && skip_gone; }; then
 			abandon "$batch could not be started, so no other is."
@@ -193,14 +194,11 @@ start() {
 }
 
 # Repeats --verify until every partition has its new replicas. An error or a stale response may pass, but one that lasts
-# for a minute, as after --cancel, ends the script. Without kafka-configs, only --verify can remove a throttle.
+# for a minute, as after --cancel, ends the script.
 await() {
-	if has_configs_tool || [ ! -s "$saved" ]; then
-		set -- "$@" --preserve-throttles
-	fi
 	failures=0
 	while [ "$state" != finished ]; do
-		reply=$(run "$@" 2>&1) || reply="$reply (failed)"
+		reply=$(run "$@" --preserve-throttles 2>&1) || reply="$reply (failed)"
 		case $reply in
 		*"(failed)") failures=$((failures + 1)) ;;
 		*"still in progress"*) failures=0 && echo "in progress: $(echo "$reply" | grep -c "still in progress")" ;;
@@ -224,10 +222,22 @@ await() {
 	fi
 }
 
-# A replica that lags cannot be elected, which is no reason to stop.
+# A replica that lags cannot be elected, which is no reason to hold up the other batches. A wrapper may hide the exit
+# status of the tool, so its error message also counts as a failure. Beside a result, an exception is only a warning of
+# Kafka's client, such as one about a broker that is down.
 elect() {
 	[ "$state" != finished ] || return 0
-	run "$@" || warn "Some preferred leaders were not elected. Run that election again later."
+	is_refused=
+	reply=$(run "$@" 2>&1) || is_refused=1
+	[ -z "$reply" ] || printf '%s\n' "$reply"
+	case $reply in
+	*"Error completing"*) is_refused=1 ;;
+	*"Successfully completed"* | *"already elected"*) ;;
+	*org.apache.kafka.*Exception*) is_refused=1 ;;
+	esac
+	[ -n "$is_refused" ] || return 0
+	warn "warning: some preferred leaders of $batch were not elected"
+	unelected="$unelected $batch"
 }
 
 # Prints a line for each of the brokers $1 on which Kafka lists a replica.
@@ -267,5 +277,7 @@ finish() {
 		sleep 2
 	done
 	[ ! -s "$saved" ] || fail "All batches are complete, but not all throttles could be restored."
+	[ -z "$unelected" ] || fail "All replicas are in place, but some preferred leaders were not elected, in:$unelected." \
+		"A second run repeats those elections. A replica can be elected only once it is in sync."
 }
 ]=]

@@ -5,12 +5,13 @@ return [=[
 # have changed. A line is written before the change, is never replaced, and goes only when Kafka shows its values again.
 # So neither a later batch nor a later run can take the throttle of a batch for a standing one.
 
-has_configs_tool() { command -v kafka-configs.sh >/dev/null || command -v kafka-configs >/dev/null; }
+require_configs_tool() {
+	command -v kafka-configs.sh >/dev/null || command -v kafka-configs >/dev/null ||
+		fail "kafka-configs.sh is not on the PATH. Without it, the standing throttles can be neither saved nor restored."
+}
 
 # Sets $brokers to a line `brokers ID - LEADER FOLLOWER LOG_DIRS` with the rates of each broker that is up.
 describe_brokers() {
-	brokers=
-	has_configs_tool || return 0
 	output=$(run kafka-configs.sh --bootstrap-server "$BOOTSTRAP" --describe --entity-type brokers 2>&1) || return 1
 	case $output in *"Error while executing"*) return 1 ;; esac
 	brokers=$(printf '%s\n' "$output" | awk '
@@ -74,7 +75,6 @@ save_throttles() {
 		return 0
 	fi
 	retry describe_brokers || fail "$output" "The throttles of the brokers could not be read, so $batch is not started."
-	has_configs_tool || warn "warning: kafka-configs.sh is missing, so $batch removes any standing throttle"
 	standing=$(printf '%s\n' "$topics" "$brokers")
 	if [ -n "$is_overwritten" ]; then
 		warn "warning: $batch was throttled by hand, or $saved is lost. Afterwards, its topics get" \
@@ -169,6 +169,7 @@ restore_throttles() {
 	done
 }
 
+[ ! -s "$saved" ] || require_configs_tool
 if [ "$1" = --restore-throttles ]; then
 	[ ! -s "$saved" ] || retry describe_topics || fail "$output" "The topics could not be described."
 	restore_throttles || fail "Not all throttles could be restored."

@@ -1,7 +1,7 @@
 -- Find by how much a plan for Kafka does not fit on the disks.
 
 local disk_levels = require "veena.kafka.disk_levels"
-local format_bytes = require "veena.format_bytes"
+local format_bytes = require "veena.spec.format_bytes"
 local text = require "veena.kafka.text"
 
 local shortfall = {}
@@ -76,11 +76,11 @@ end
 
 ---@param plan veena.KafkaPlan
 ---@param max_disk number
----@return string[] gaps
-function shortfall.list(plan, max_disk)
+---@param add veena.AddGap
+function shortfall.find(plan, max_disk, add)
   local disks = disk_levels.new(plan).disks
   local limit = ("max_disk (%g%%)"):format(100 * max_disk)
-  local list = {}
+  local is_named = plan.request.minimal and text.set_of(plan.request.minimal.goals).capacity
   local free = {}
   local has_capacity = false
   for _, broker in ipairs(plan.brokers) do
@@ -91,12 +91,12 @@ function shortfall.list(plan, max_disk)
       free[disk.id] = capacity * (max_disk - HEADROOM) - disk.final
     end
     if disk.final > capacity * max_disk and must_fit(plan, disk) then
-      table.insert(list, ("broker %s stays %s above %s"):format(disk.id, format_bytes(disk.final - capacity * max_disk),
-        limit))
+      add({ code = "max-disk", subject = disk.id, is_tolerable = disk.final <= disk.used and not is_named },
+        "broker %s stays %s above %s", disk.id, format_bytes(disk.final - capacity * max_disk), limit)
     end
   end
   if not has_capacity then
-    return list
+    return
   end
   local bytes = 0
   local example
@@ -110,9 +110,8 @@ function shortfall.list(plan, max_disk)
   if example then
     local gap = "%s of replicas do not fit where they belong, such as one of %s, because no disk may exceed %s; " ..
       "add a broker, or raise the limit with --set max_disk"
-    table.insert(list, gap:format(format_bytes(bytes), text.name_of(example), limit))
+    add({ code = "no-space", is_tolerable = true }, gap, format_bytes(bytes), text.name_of(example), limit)
   end
-  return list
 end
 
 return shortfall

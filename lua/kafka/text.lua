@@ -3,6 +3,7 @@
 local text = {}
 
 local ID_DIGITS_MAX = 10
+local IS_NO_VALUE = { [""] = true, null = true, ["-"] = true, ["n/a"] = true }
 
 ---@class veena.FileError
 ---@field problem string
@@ -16,23 +17,6 @@ local ID_DIGITS_MAX = 10
 ---@param ... any
 function text.fail(line, format, ...)
   error{ line = line, problem = format:format(...) }
-end
-
-local BYTE_ORDER_MARK = "\u{FEFF}"
-local UTF16_UNITS = { ["\255\254"] = "<I2", ["\254\255"] = ">I2" } -- by byte order mark
-
----Returns UTF-8 without a byte order mark. PowerShell saves a command's output as UTF-16.
----@param bytes string
----@return string
-function text.decode(bytes)
-  local unit = UTF16_UNITS[bytes:sub(1, 2)]
-  if unit then
-    bytes = bytes:gsub("..", function(pair) return utf8.char((unit:unpack(pair))) end)
-  end
-  if bytes:sub(1, #BYTE_ORDER_MARK) == BYTE_ORDER_MARK then
-    return bytes:sub(#BYTE_ORDER_MARK + 1)
-  end
-  return bytes
 end
 
 ---@param content string with any kind of line ending
@@ -55,6 +39,13 @@ end
 ---@return boolean
 function text.is_list(value)
   return type(value) == "table" and (value[1] ~= nil or next(value) == nil)
+end
+
+---@param value any a cell of a table, or decoded JSON
+---@return boolean
+function text.has_value(value)
+  local kind = type(value)
+  return (kind == "string" or kind == "number" or kind == "boolean") and not IS_NO_VALUE[tostring(value):lower()]
 end
 
 ---@param value any decoded JSON

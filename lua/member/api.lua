@@ -5,12 +5,12 @@
 -- behind those of partitions.
 
 local client = require "veena.client"
-local credentials = require "veena.credentials"
-local failover = require "veena.failover"
+local credentials = require "veena.client.credentials"
+local failover = require "veena.client.failover"
 local http = require "veena.http"
 local json = require "veena.json"
 local loop = require "veena.member.loop"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local servers = require "veena.member.servers"
 
 local TIMEOUT_S = 3

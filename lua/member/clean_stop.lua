@@ -1,7 +1,7 @@
 -- The marker of a clean stop, and the logs that it vouches for.
 --
--- DIR/clean_stop holds the session that stopped. DIR/clean_logs holds that session and where each log ended; an older
--- agent writes only the first. A marker serves one registered start, and must be gone before that start writes.
+-- DIR/clean_stop holds the session that stopped. DIR/clean_logs holds that session and where each log ended; early
+-- releases left only the first. A marker serves one registered start, and must be gone before that start writes.
 
 local api = require "veena.member.api"
 local json = require "veena.json"

@@ -6,7 +6,7 @@
 local api = require "veena.member.api"
 local damage = require "veena.member.damage"
 local loop = require "veena.member.loop"
-local output = require "veena.output"
+local output = require "veena.text.output"
 
 local ITEMS_MAX = 1000 -- per request
 local ACCUSATIONS_MAX = 1000 -- The rest follow once these leaders have been replaced.
@@ -210,7 +210,7 @@ local function examine(p, period)
   return nil, t.called ~= nil or t.failing_since ~= nil or is_starting(p) or unready_since(p) ~= nil
 end
 
--- Servers before 0.4.0 reject a body that is not UTF-8.
+-- A body must be UTF-8, and the cut may split a character.
 local function clean(reason)
   local text = output.clean(tostring(reason):sub(1, REASON_MAX))
   local length, invalid_at = utf8.len(text)
@@ -276,7 +276,7 @@ function faults.run(node)
   local sent_reasons, sent_at = "", loop.now()
   while true do
     local s, started = node.session, loop.now()
-    if s and s.protocol_3 and not node.stopping then
+    if s and not node.stopping then
       local period = math.max(s.terms.lease_ms / 1000, PERIOD_MIN_S)
       local items, signature, reasons = collect(node, period)
       local is_outdated = reasons ~= sent_reasons and started - sent_at >= period

@@ -37,7 +37,7 @@ local function item_of(node, name, leader_epoch)
   end
   local item = { topic = name.topic, topic_id = name.topic_id, partition = name.partition, epoch = epoch, leo = leo,
     leader_epoch = leader_epoch }
-  if history and node.session and node.session.protocol_3 then
+  if history then
     local all = history.epochs or {}
     item.epochs = #all > 0 and table.move(all, math.max(1, #all - EPOCHS_MAX + 1), #all, 1, {}) or nil
     item.unreplicated = history.unreplicated or nil
@@ -56,7 +56,7 @@ local function send(node, s, items, index)
     end
     local complete = not items[from] and index ~= nil or nil
     local body = { partitions = #page > 0 and page or nil, complete = complete,
-      index = complete and s.protocol_3 and index or nil }
+      index = complete and index or nil }
     if not (node.session == s and api.request("report the inventory", "POST", path, { body = body })) then
       return false
     end

@@ -11,16 +11,6 @@ local ITEMS_MAX = 1000 -- per request
 
 local load = {}
 
--- Servers before 0.5.0 reject a warning, and must still get the figures.
-local function send(node, body)
-  local result, code = api.request("report the load", "POST", ("/v1/cluster/members/%s/stats"):format(node.id),
-    { body = body, expected = body.warning and "unknown_field" })
-  if code == "unknown_field" and body.warning then
-    return send(node, { stats = body.stats, partitions = body.partitions })
-  end
-  return result
-end
-
 -- Returns the seconds that the number of partitions, here or in the cluster, asks for before the next report.
 local function report(node)
   local stats, warning = node.driver.load()
@@ -39,7 +29,7 @@ local function report(node)
     if is_last and stats then
       body.stats, body.warning = stats, type(warning) == "string" and warning or nil
     end
-    result = send(node, body)
+    result = api.request("report the load", "POST", ("/v1/cluster/members/%s/stats"):format(node.id), { body = body })
   end
   return math.max(#items * INTERVAL_S_PER_PARTITION, result and result.min_interval_s or 0)
 end

@@ -3,7 +3,7 @@
 -- Every coroutine has a priority, which those that it spawns inherit. In each turn, every priority runs for at most two
 -- time slices before sockets and timers are served again. A backlog of partitions therefore cannot delay a heartbeat.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local heap = require "veena.member.heap"
 local http = require "veena.http"
 local queue = require "veena.member.queue"

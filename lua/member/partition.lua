@@ -23,7 +23,7 @@ local partition = {}
 ---@field assignment table the one that the current callback acts on
 ---@field role string? lead, follow, copy or idle
 ---@field epoch integer the leader epoch; 0 without replicas
----@field log_epoch integer? the epoch to stamp records with, also without replicas; nil under older servers
+---@field log_epoch integer? the epoch to stamp records with, also without replicas
 ---@field registration integer? this broker's; a follower sends it to its leader
 ---@field config table? the topic's record, on the leader
 ---@field state table the driver's; emptied when the role, leader, epoch or session changes
@@ -49,22 +49,16 @@ local partition = {}
 ---@field running boolean? a step has started and not finished
 ---@field busy_since number? when the current `lead` started
 ---@field due number when to call the driver again, if it was woken while it ran
-local Partition = {}
+local Partition = { copy_rate = pacer.rate, copy_quota = pacer.quota, received = pacer.received }
 Partition.__index = Partition
-
--- Only a driver that paces its copies gets these methods. An older one may keep its own values under their names.
-local PacedPartition = setmetatable({ copy_rate = pacer.rate, copy_quota = pacer.quota, received = pacer.received },
-  Partition)
-PacedPartition.__index = PacedPartition
 
 ---@param node member.Node
 ---@param key string
 ---@param a table its assignment
 ---@return member.Partition
 function partition.new(node, key, a)
-  local class = node.driver.copy_rate == true and PacedPartition or Partition
   return setmetatable({ key = key, topic = a.topic, topic_id = a.topic_id, partition = a.partition, node = node,
-    action = "serve " .. key, latest = {}, trouble = {}, due = math.huge }, class)
+    action = "serve " .. key, latest = {}, trouble = {}, due = math.huge }, Partition)
 end
 
 local function role_of(p, a)
@@ -158,7 +152,7 @@ function Partition:read(fn, linearizable)
   return result
 end
 
--- On the leader: asks veena for the removed replicas that no leader has released. Servers of 0.3.0 record none.
+-- On the leader: asks veena for the removed replicas that no leader has released.
 ---@return string[]? ids nil if the caller must retry
 function Partition:former_replicas()
   local confirmed = moves.confirm(self.node, self)
@@ -338,7 +332,7 @@ function partition.step(p)
   local a = node.view.assignments[p.key]
   local role, term = role_of(p, a)
   p.assignment, p.waiting = a, true
-  p.log_epoch = role ~= "idle" and node.session.protocol_3 and a.log_epoch or nil
+  p.log_epoch = role ~= "idle" and a.log_epoch or nil
   if term ~= p.term then
     start_term(p, a, role, term)
   end

@@ -5,8 +5,6 @@ local loop = require "veena.member.loop"
 
 local CHECK_S = 0.25
 local RETRY_S = 1
-local UNSUPPORTED_RETRY_S = 10 -- The servers may be upgraded while this broker runs.
-local UNSUPPORTED = { no_such_path = true, held_back = true }
 
 local ports = {}
 
@@ -33,11 +31,11 @@ function ports.run(node)
     local ok, report = api.try("list the ports", collect, node)
     if ok and s and not node.stopping and (report.signature ~= sent or s ~= sent_in_session) then
       sequence = sequence + 1
-      local result, code = api.request("report the ports", "POST", path,
-        { body = { sequence = sequence, replicas = report.items[1] and report.items }, expected = UNSUPPORTED })
+      local result = api.request("report the ports", "POST", path,
+        { body = { sequence = sequence, replicas = report.items[1] and report.items } })
       sent, sent_in_session = result and report.signature, s -- A request that has failed may still be applied.
       if not result then
-        wait_s = UNSUPPORTED[code] and UNSUPPORTED_RETRY_S or RETRY_S
+        wait_s = RETRY_S
       end
     end
     loop.sleep(wait_s)

@@ -9,9 +9,6 @@ local storage = require "veena.member.storage"
 local uv = require "luv"
 
 local TIMEOUT_S = 10
--- A registration without a session could commit after its retry, and would then replace the retry's session. So this
--- is longer than the server's deadline for a write.
-local OLD_TIMEOUT_S = 30
 
 local registration = {}
 
@@ -22,13 +19,10 @@ end
 
 local function new_body(node)
   local o, features = node.options, { "lease", "min_in_sync", "fencing", "log_ends", "protocol_3" }
-  for _, name in ipairs{ "byte_offsets", "load", "early_handover", "protocol_4", "quorum_acks" } do
+  for _, name in ipairs{ "byte_offsets", "load", "early_handover", "protocol_4", "quorum_acks", "copy_rate" } do
     features[#features + 1] = node.driver[name] and name or nil
   end
-  if node.driver.copy_rate == true then -- An older driver may keep a rate of its own under that name.
-    table.insert(features, "copy_rate")
-  end
-  -- An older driver may need a follower for its acknowledgements without saying so, and must not be left alone.
+  -- Another driver may need a follower for its acknowledgements without saying so, and must not be left alone.
   if node.driver.protocol_4 or node.driver.quorum_acks then
     table.insert(features, "protocol_6")
   end
@@ -49,38 +43,21 @@ local function new_body(node)
     previous_session = lost and node.previous_session, lost_logs = lost and lost[1] and lost, empty = is_empty or nil }
 end
 
--- Release 0.3.0 refuses the newer fields, and cannot take a marker with exceptions.
-local function for_old_servers(body)
-  local old = {}
-  for name, value in pairs(body) do
-    old[name] = value
-  end
-  old.previous_session = not body.lost_logs and body.previous_session or nil
-  old.session, old.replaces, old.lost_logs, old.empty = nil, nil, nil, nil
-  return old
-end
-
 -- Sends the request once. Until one succeeds, each call repeats the same.
 ---@param node member.Node
 ---@param path string
----@return table? response with `is_repeatable` if the servers have format 4
+---@return table? response
 ---@return string? code "store_pending" if the cluster may yet admit this empty disk
 ---@return string? message
 function registration.send(node, path)
   local body = node.registering or new_body(node)
   node.registering = body
   local response, code, message, refusal = api.request("register", "POST", path, { body = body, timeout_s = TIMEOUT_S,
-    is_registration = true, keeps_lease = true,
-    expected = { stale_registration = true, held_back = true, unknown_field = true } })
-  if response then
-    response.is_repeatable = true
-  elseif code == "stale_registration" then
+    is_registration = true, keeps_lease = true, expected = "stale_registration" })
+  if code == "stale_registration" then
     body.replaces = assert(refusal).registration
   elseif code == "store_changed" and body.empty then
     code = "store_pending"
-  elseif code == "held_back" or code == "unknown_field" then
-    response, code, message = api.request("register with older servers", "POST", path,
-      { body = for_old_servers(body), timeout_s = OLD_TIMEOUT_S, is_registration = true, keeps_lease = true })
   end
   if response then
     clean_stop.remove(node)

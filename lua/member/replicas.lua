@@ -326,13 +326,13 @@ local function news_of(p, id)
   end
   local s, lag = p.node.session, lag_of(lead, follower)
   local report = { leo = math.min(follower.leo or 0, lead.leo), replica_registration = follower.registration,
-    lag_ms = s.takes_lag and math.floor(lag * 1000) or nil }
+    lag_ms = math.floor(lag * 1000) }
   if lead.in_sync[id] then
     if s.protocol_4 and follower.leo and lag > 0 then
       accusations.check(p.node, id, lag)
     end
-    local is_slow = s.takes_lag and lag >= slow_s(s) and (follower.leo or s.protocol_4)
-    local has_grown = s.takes_lag and has_wait_grown(follower, lag, slow_s(s))
+    local is_slow = lag >= slow_s(s) and (follower.leo or s.protocol_4)
+    local has_grown = has_wait_grown(follower, lag, slow_s(s))
     local is_wanted = is_due and (report.leo < lead.leo or is_slow or follower.seems_short) or is_slow and has_grown
     -- veena avoids electing a follower whose last report was below the high watermark.
     if is_wanted or follower.was_short and report.leo >= lead.high_watermark then

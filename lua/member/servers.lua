@@ -3,8 +3,8 @@
 -- A lease leaves time for only one timeout. So a member does not try the addresses one after the other, but probes them
 -- together. See "Connecting to the servers" in docs/reference/protocol.md.
 
-local addresses = require "veena.addresses"
-local failover = require "veena.failover"
+local addresses = require "veena.client.addresses"
+local failover = require "veena.client.failover"
 local http = require "veena.http"
 local loop = require "veena.member.loop"
 
@@ -25,10 +25,17 @@ local is_proxied = false -- There has been a list, but none with a configured ad
 local search ---@type member.Signal? while one runs
 local pause_until = -math.huge -- A search that found nothing is not repeated at once.
 
+-- Returns the parts of a URL. An invalid one has empty parts, which match no server.
+---@param url string
+---@return { scheme: string, host: string, port: string }
+local function parse(url)
+  local parts = http.parse_url(url)
+  return parts and parts.host and parts or { scheme = "", host = "", port = "" }
+end
+
 local function host_port_of(url)
-  local scheme, authority = url:lower():match("^(%a+)://([^/]*)")
-  authority = authority:gsub("^.*@", "")
-  return authority:find(":%d+$") and authority or authority .. (scheme == "https" and ":443" or ":80")
+  local parts = parse(url)
+  return parts.host:lower() .. ":" .. parts.port
 end
 
 local function is_loopback(url)
@@ -44,12 +51,12 @@ end
 local function describe_configured(c)
   local set, scheme, uses_loopback = {}, "http://", false
   for _, url in ipairs(c.urls) do
-    local host_port = host_port_of(url)
-    set[host_port] = true
+    local parts = parse(url)
+    set[host_port_of(url)] = true
     for _, ip in ipairs((addresses.list(url))) do
-      set[ip .. host_port:match(":%d+$")] = true
+      set[ip .. ":" .. parts.port] = true
     end
-    scheme = url:lower():find("^https:") and "https://" or scheme
+    scheme = parts.scheme == "https" and "https://" or scheme
     uses_loopback = uses_loopback or is_loopback(url)
   end
   return set, scheme, uses_loopback
@@ -62,14 +69,14 @@ end
 ---@param port integer
 function servers.note_connection(c, target, port)
   if target.url == c.urls[target.at] then
-    c.is_direct = port == tonumber(host_port_of(target.url):match("%d+$"))
+    c.is_direct = port == tonumber(parse(target.url).port)
   end
 end
 
 -- Takes the response to a registration or heartbeat.
 ---@param c table the client
 ---@param cluster_id string?
----@param list any its field `servers`, which older servers do not send
+---@param list any its field `servers`
 function servers.learn(c, cluster_id, list)
   cluster = cluster_id or ""
   if type(list) ~= "table" then
@@ -80,7 +87,7 @@ function servers.learn(c, cluster_id, list)
   local urls, is_whole = {}, true
   for i = 1, math.min(#list, SERVERS_MAX) do
     local host_port = is_host_port(list[i]) and list[i]:lower()
-    if configured[host_port] then
+    if host_port and configured[host_port_of(scheme .. host_port)] then
       was_listed = true
     elseif may_learn and host_port and (uses_loopback or not is_loopback(scheme .. host_port)) then
       table.insert(urls, scheme .. host_port)

@@ -5,7 +5,7 @@
 
 local api = require "veena.member.api"
 local clean_stop = require "veena.member.clean_stop"
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 local json = require "veena.json"
 local loop = require "veena.member.loop"
 local registration = require "veena.member.registration"
@@ -19,10 +19,8 @@ local REGISTER_AGAIN_S = { member_removed = 5, store_pending = 1, stale_registra
 ---@field registration integer followers send it with each fetch
 ---@field index integer nothing is served before the view has reached it
 ---@field terms table the last response to a registration or heartbeat
----@field protocol_3 boolean? the cluster has accepted that feature
----@field protocol_4 boolean? likewise
+---@field protocol_4 boolean? the driver has declared that feature
 ---@field protocol_6 boolean? likewise
----@field takes_lag boolean? the servers accept `lag_ms` in reports
 ---@field sent number when that request was sent
 ---@field lease_until number
 ---@field prompt integer? the last prompt that was answered
@@ -135,9 +133,8 @@ local function register(node)
   end
   api.session, o.fresh, node.view = response.session, nil, view.new(response.cluster_id)
   node.session = { registration = response.registration, index = response.index, lease_until = 0, reported = {},
-    terms = {}, sent = sent, takes_lag = response.is_repeatable }
-  for _, name in ipairs(response.features or {}) do
-    node.session.protocol_3 = node.session.protocol_3 or name == "protocol_3"
+    terms = {}, sent = sent }
+  for _, name in ipairs(response.features) do
     node.session.protocol_4 = node.session.protocol_4 or name == "protocol_4"
     node.session.protocol_6 = node.session.protocol_6 or name == "protocol_6"
     node.session.quorum_acks = node.session.quorum_acks or name == "quorum_acks"
@@ -152,7 +149,7 @@ end
 
 local function heartbeat(node)
   local sent, s, body = loop.now(), node.session, {}
-  if s.protocol_3 and sent >= session.lease_until(node) then
+  if sent >= session.lease_until(node) then
     body.lease_valid = false
   end
   s.prompt = new_prompt(node) or s.prompt

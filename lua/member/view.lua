@@ -103,7 +103,7 @@ local function wake(node, key)
   end
 end
 
--- Only a request for the topic returns `partition_stats`, which drivers written for 0.2.0 may read.
+-- Only a request for the topic returns `partition_stats`.
 local function wants_stats(driver)
   return driver.partition_stats or driver.partition_stats == nil and not driver.event_driven
 end
@@ -226,23 +226,21 @@ function view.consumer(node, v)
   end
 end
 
-local function watch(node, v, topics_of)
+local function watch(node, v)
   local _, code = api.request("watch", "GET", api.path("/v1/watch", {
-    domains = "assignments,members,topics,schemas", cluster = v.cluster_id, topics_of = topics_of,
+    domains = "assignments,members,topics,schemas", cluster = v.cluster_id, topics_of = node.id,
     member = not node.driver.watch_all and node.id or nil,
     initial = v.must_list or nil, since = not v.must_list and v.index or nil,
-  }), { on_body = view.consumer(node, v), expected = topics_of and "bad_parameter" })
+  }), { on_body = view.consumer(node, v) })
   v.must_list = v.must_list or code == "compacted"
-  return code
 end
 
 ---@param node member.Node
 function view.run(node)
   while true do
     local v = node.view
-    -- A server without `topics_of` sends all topics, which then serve only to invalidate ours.
-    if v.cluster_id and watch(node, v, node.id) == "bad_parameter" then
-      watch(node, v, nil)
+    if v.cluster_id then
+      watch(node, v)
     end
     if node.view == v then
       loop.sleep(RETRY_S)

@@ -3,7 +3,7 @@
 -- The note of each such push names the commit. So the history shows what the repository last gave each policy, and
 -- whatever differs from that was changed in another way: by an edit, a push by hand, a rollback or an undo.
 
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 local folder = require "veena.policy.folder"
 local stored = require "veena.policy.stored"
 local texts = require "veena.policy.texts"

@@ -1,11 +1,12 @@
 -- Report which lines of a folder's policies and modules the specs have run, as text and as an lcov tracefile.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local bytecode = require "veena.spec.bytecode"
 local client = require "veena.client"
 local directory = require "veena.directory"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local folder = require "veena.policy.folder"
+local fs = require "veena.fs"
 local texts = require "veena.policy.texts"
 
 local coverage = {}
@@ -18,14 +19,8 @@ local DEPTH_MAX = 8 -- of nested folders; it also ends a cycle of links
 ---@field text string
 ---@field counts table<integer, integer> runs by line
 
-local function read_output(command)
-  local pipe = assert(io.popen(command))
-  local text = pipe:read("a")
-  return pipe:close() and text or nil
-end
-
 local function add_file(list, path)
-  local real_path = (read_output("realpath -- " .. files.quoted(path)) or path):gsub("\n$", "")
+  local real_path = fs.resolve(path) or path
   if not list[real_path] then
     list[real_path] = { path = path, real_path = real_path, text = files.read(path), counts = {} }
     table.insert(list, list[real_path])

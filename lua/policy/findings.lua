@@ -3,10 +3,10 @@
 -- A warning does not if it is advisory, if the active policies get it too, or if the folder's file of accepted warnings
 -- lists it.
 
-local files = require "veena.files"
+local files = require "veena.client.files"
 local folder = require "veena.policy.folder"
-local legacy = require "veena.spec.legacy_warnings"
-local output = require "veena.output"
+local messages = require "veena.policy.messages"
+local output = require "veena.text.output"
 local texts = require "veena.policy.texts"
 local warnings = require "veena.spec.warnings"
 
@@ -34,14 +34,14 @@ end
 ---@param warning veena.Warning
 ---@return string
 local function key_of(warning)
-  return legacy.generalize(first_line(warnings.key(warning)))
+  return messages.generalize(first_line(warnings.key(warning)))
 end
 
 ---Returns the key of a line of accepted-warnings.txt, which is a key or a whole message.
 ---@param line string
 ---@return string
 function findings.identify(line)
-  return key_of(warnings.from_message(first_line(line)))
+  return key_of(warnings.new(messages.parse(first_line(line))))
 end
 
 ---@class veena.Finding
@@ -183,7 +183,8 @@ end
 function Findings:excuse_accepted(dir)
   local path, is_accepted = folder.join(dir, findings.ACCEPTED), {}
   local text = files.exists(path) and files.read(path) or ""
-  text = text:gsub("\xff\xfe", ""):gsub("\0", "") -- The `>>` of PowerShell 5 appends UTF-16.
+  text = text:gsub("[\0\xfe\xff]", "") -- The `>>` of PowerShell 5 adds these bytes to a file in UTF-8.
+  text = text:gsub("\u{feff}", "") -- Joined files have a byte order mark inside.
   for line in texts.normalize(text):gmatch("[^\n]+") do
     is_accepted[findings.identify(line)] = true
     is_accepted[findings.identify((line:gsub("%s#.*", "")))] = true

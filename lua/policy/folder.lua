@@ -3,11 +3,12 @@
 -- A folder has KIND.lua for each policy, modules in lib/, and specs. The modules are read by the same C code that reads
 -- them for --policy-dir and for a spec's veena.policy(FILE).
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
 local directory = require "veena.directory"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local spec = require "veena.spec"
+local strings = require "veena.strings"
 local texts = require "veena.policy.texts"
 
 local folder = {}
@@ -99,13 +100,15 @@ local function read_lib(dir)
   return lib, problems, misnamed
 end
 
+local MARKER_BYTES = 36 -- a byte order mark and "--!veena", in the widest encoding
+
 ---Returns true for a file that begins with the marker of a policy or module.
 ---@param path string
 ---@return boolean
 function folder.has_marker(path)
   local file <close> = io.open(path, "rb")
-  local start = file and file:read(16)
-  return texts.normalize(start or ""):find("^%-%-!veena") ~= nil
+  local start = strings.decode(file and file:read(MARKER_BYTES) or "", path) or ""
+  return start:find("^%-%-!veena") ~= nil
 end
 
 ---Reads a whole folder, which may have no policy. A module that cannot be read is an error.

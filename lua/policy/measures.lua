@@ -2,8 +2,8 @@
 --
 -- A measure runs until its end, whatever happens to its rule, and that can take a week.
 
-local command_line = require "veena.command_line"
-local output = require "veena.output"
+local command_line = require "veena.text.command_line"
+local output = require "veena.text.output"
 local rules = require "veena.spec.rules"
 local spec = require "veena.spec"
 local stored = require "veena.policy.stored"
@@ -57,22 +57,18 @@ local function compare_policies(c, is_set)
   local active_rules = spec.fields(active).rules
   local own_rules = spec.fields(active).own_rules or {}
   local is_slow_off = spec.params(active).set_aside_slow == false
-  local has_previous, previous = pcall(load_version, c, versions[2]) -- A policy that does not load may be the cause.
-  local replaced = {}
-  local had_own_review = false
-  if has_previous then
-    replaced = rules.dropped_own(previous, active)
-    had_own_review = spec.fields(previous).rules == nil
+  local has_previous, replaced = pcall(function() -- A policy that does not load may be the cause.
+    return rules.dropped_own(load_version(c, versions[2]), active)
+  end)
+  if not has_previous then
+    replaced = {}
   end
   local dropped = rules.dropped(active)
   return function(measure)
     local rule = measure.rule
     if not rule then
-      -- A policy with its own `review` names no rule. The core starts delays itself.
-      if had_own_review and active_rules and measure.name ~= "delay" then
-        return "the replaced policy"
-      end
-    elseif contains(replaced, rule) or contains(dropped, rule) or active_rules and not contains(active_rules, rule) then
+      return nil -- The core starts delays itself.
+    elseif contains(replaced, rule) or contains(dropped, rule) or not contains(active_rules, rule) then
       return "the removed rule " .. rule
     elseif contains(own_rules, rule) then
       if is_set then

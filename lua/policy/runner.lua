@@ -3,10 +3,11 @@
 -- Debian's `busted` is a Lua program for the default `lua`, which is often 5.1. That of LuaRocks is a shell script,
 -- which sets the module paths of its tree and starts one version of Lua. So each candidate is asked for its version.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local files = require "veena.files"
+local files = require "veena.client.files"
 local folder = require "veena.policy.folder"
+local fs = require "veena.fs"
 local lua_programs = require "veena.policy.lua_programs"
 local program = require "veena.program"
 
@@ -47,17 +48,7 @@ local function quote_all(words)
   return table.concat(quoted, " ")
 end
 
----The specs run in another directory than the command.
----@param path string
----@return string
-local function make_absolute(path)
-  if path:find("^/") then
-    return path
-  end
-  return read_output("pwd"):gsub("\n$", "") .. "/" .. path:gsub("^%./", "")
-end
-
--- ---- the environment ----
+-- ---- the environment; its paths are absolute, because the specs run in another directory than the command ----
 
 ---The test kit lies beside the program in a build, and otherwise where `make install` puts it.
 ---@return string template for package.cpath
@@ -80,7 +71,7 @@ local function list_templates(path, own)
   local templates = ""
   for template in path:gmatch("[^;]+") do
     if template ~= own then
-      templates = templates .. ";" .. make_absolute(template)
+      templates = templates .. ";" .. files.absolute(template)
     end
   end
   return templates
@@ -108,7 +99,7 @@ local function describe_lua_settings()
   for _, name in ipairs{ "LUA_INIT", "LUA_INIT_5_4" } do
     local path = (os.getenv(name) or ""):match("^@([^/].*)")
     if path and files.exists(path) then
-      table.insert(settings, name .. "=" .. files.quoted("@" .. make_absolute(path)))
+      table.insert(settings, name .. "=" .. files.quoted("@" .. files.absolute(path)))
     end
   end
   return table.concat(settings, " ")
@@ -147,7 +138,7 @@ local function list_candidates()
   local paths = {}
   for _, dir in ipairs(dirs) do
     if files.exists(dir .. "/busted") then
-      table.insert(paths, make_absolute(dir .. "/busted"))
+      table.insert(paths, files.absolute(dir .. "/busted"))
     end
   end
   return paths
@@ -206,7 +197,7 @@ end
 ---@package
 function Runner:__close()
   if self.home then
-    os.execute("rm -rf -- " .. files.quoted(self.home))
+    fs.remove_tree(self.home)
   end
 end
 
@@ -216,8 +207,7 @@ end
 function runner.open(is_isolated)
   local self = setmetatable({ environment = describe_lua_settings() }, Runner)
   if is_isolated then
-    self.home = make_absolute(read_output("mktemp -d -t veena.XXXXXXXX"):match("[^\n]+")
-      or client.fail(EXIT.FAILED, "cannot create a temporary directory; check TMPDIR"))
+    self.home = files.absolute(files.temporary_directory())
     self.environment = describe_isolation(self.home) .. " " .. self.environment
   end
   local launcher, problem = find_launcher(self.environment)
@@ -237,7 +227,7 @@ end
 function Runner:run(dir, options, roots, prelude)
   local statements = { LOAD_KIT:format(find_kit()) } -- A launcher or LUA_INIT may have replaced the search path.
   if prelude then
-    table.insert(statements, ("dofile(%q)"):format(make_absolute(prelude)))
+    table.insert(statements, ("dofile(%q)"):format(files.absolute(prelude)))
   end
   io.stdout:flush()
   return os.execute(("CDPATH= cd -- %s && %s %s %s %s"):format(files.quoted(dir), self.environment,

@@ -1,11 +1,11 @@
 -- Read the policies that a cluster stores: their history, a version with its modules, and the active ones.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local command_line = require "veena.command_line"
+local command_line = require "veena.text.command_line"
 local directory = require "veena.directory"
 local http = require "veena.http"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local spec = require "veena.spec"
 local texts = require "veena.policy.texts"
 
@@ -20,7 +20,6 @@ stored.VERSIONS_KEPT = 32 -- of each kind
 ---@field note string
 ---@field copy_of? integer the version that a rollback restored
 ---@field params? table<string, any>
----@field engine? string
 ---@field unchanged_kinds? string[] the other kinds that its deploy included without a change
 
 ---@param kind string
@@ -79,8 +78,7 @@ function stored.read(c, kind, v)
   if not v or v.source ~= "pushed" then
     return nil
   end
-  local text = { source = stored.source(c, kind, v.version), name = kind .. ".lua", lib = {}, params = v.params,
-    engine = v.engine }
+  local text = { source = stored.source(c, kind, v.version), name = kind .. ".lua", lib = {}, params = v.params }
   for _, module in ipairs(v.lib) do
     check_module_name(module)
     text.lib[module] = stored.source(c, kind, v.version, module)
@@ -98,14 +96,13 @@ function stored.read_pushed(c, kind)
   return stored.read(c, kind, newest), newest and newest.version or 0
 end
 
--- Only the first page of the policy view has the modules of --policy-dir, and only an admin may read it. A leader
--- before 0.6.0 has only those of the active policy there.
-local function read_file_modules(c, kind, source)
+-- Only the first page of the policy view has the modules of --policy-dir, and only an admin may read it.
+local function read_file_modules(c, source)
   local page, failure = client.try(c.call, c, "POST", stored.path("rebalance", "try"), { page_token = "" })
   if not page and not (failure and failure.answer) then
     error(failure, 0)
   end
-  local lib = page and (page.file_modules or (page.policies[kind] or {}).lib or {})
+  local lib = page and (page.file_modules or {})
   for module in pairs(lib or {}) do
     check_module_name(module)
   end
@@ -131,7 +128,7 @@ function stored.read_version(c, kind, number)
     return { lib = {} }
   end
   local is_built_in = kind ~= "admission" and spec.kinds[kind] and source == spec.inspect(spec.shipped(kind)).source
-  return { source = source, name = kind .. ".lua", lib = not is_built_in and read_file_modules(c, kind, source) or {} }
+  return { source = source, name = kind .. ".lua", lib = not is_built_in and read_file_modules(c, source) or {} }
 end
 
 ---@class veena.ActivePolicy
@@ -139,6 +136,7 @@ end
 ---@field version integer the newest one, or 0
 ---@field text veena.PolicyText `lib` is nil if the modules are unknown
 ---@field is_built_in boolean no source of the user's is active, although parameters may be set
+---@field uses_old_library boolean a server of 0.8.0 runs it on the library of 0.3.0
 
 ---Returns the active policies, whatever their origin.
 ---@param c table
@@ -151,11 +149,11 @@ function stored.read_active(c, only)
     if not only or only[kind] then
       local text, version = stored.read_pushed(c, kind)
       local origin = text and "pushed" or listed.source == "file" and "file" or "shipped"
-      text = text or { source = stored.source(c, kind, 0), name = kind .. ".lua", lib = {}, engine = listed.engine }
+      text = text or { source = stored.source(c, kind, 0), name = kind .. ".lua", lib = {} }
       if origin == "file" then
-        text.lib = read_file_modules(c, kind, text.source)
+        text.lib = read_file_modules(c, text.source)
       end
-      active[kind] = { origin = origin, version = version, text = text,
+      active[kind] = { origin = origin, version = version, text = text, uses_old_library = listed.engine == "0.3.0",
         is_built_in = origin == "shipped" or texts.is_reference(kind, text.source) }
     end
   end

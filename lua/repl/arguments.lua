@@ -1,9 +1,9 @@
 -- Read the arguments of a Lua call as those of a command. Each one takes effect, or the call fails before it starts.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
 local json = require "veena.json"
-local options = require "veena.options"
+local options = require "veena.shell.options"
 local rows = require "veena.repl.rows"
 
 local arguments = {}

@@ -5,14 +5,14 @@
 
 local READERS = require "veena.repl.readers"
 local client = require "veena.client"
-local completion = require "veena.completion"
+local completion = require "veena.shell.completion"
 local functions = require "veena.repl.functions"
 local progress = require "veena.progress"
 local records = require "veena.repl.records"
 local term = require "veena.term"
-local terminal = require "veena.terminal"
+local terminal = require "veena.text.terminal"
 local tokens = require "veena.repl.tokens"
-local verbs = require "veena.verbs"
+local verbs = require "veena.shell.verbs"
 
 local completer = {}
 
@@ -56,7 +56,7 @@ end
 local function field_of(value, key)
   local metatable = getmetatable(value)
   local index = type(metatable) == "table" and metatable.__index
-  local is_ours = records.is_wrapper(value) or records.columns(value)[1] or type(value) ~= "table"
+  local is_ours = records.is_wrapper(value) or records.kind(value) or type(value) ~= "table"
   if is_ours or type(index) ~= "function" then
     return value[key]
   end
@@ -156,8 +156,9 @@ local function field_names(value, separator)
     add_keys(names, value, wanted)
     add_keys(names, type(metatable) == "table" and metatable.__index, wanted)
   end
-  for _, column in ipairs(not wanted and records.columns(value) or {}) do
-    names[column.name] = names[column.name] or value[column.name] ~= nil or nil
+  local kind = not wanted and records.kind(value)
+  for name in pairs(kind and kind.readers or {}) do
+    names[name] = names[name] or value[name] ~= nil or nil
   end
   return names
 end

@@ -1,18 +1,20 @@
 -- The commands as Lua functions, and the REPL's own: help, show, sleep and quit.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local arguments = require "veena.repl.arguments"
 local client = require "veena.client"
-local command = require "veena.command"
-local help = require "veena.help"
-local output = require "veena.output"
-local printed = require "veena.repl.printed"
+local command = require "veena.shell.command"
+local fields = require "veena.repl.fields"
+local help = require "veena.shell.help"
+local nearest = require "veena.repl.nearest"
+local options = require "veena.shell.options"
+local output = require "veena.text.output"
 local records = require "veena.repl.records"
 local rows = require "veena.repl.rows"
 local term = require "veena.term"
-local terminal = require "veena.terminal"
+local terminal = require "veena.text.terminal"
 local values = require "veena.repl.values"
-local verbs = require "veena.verbs"
+local verbs = require "veena.shell.verbs"
 
 local functions = {}
 
@@ -29,6 +31,27 @@ function Verb.__call(self, ...)
     return self.run(select(2, ...))
   end
   return self.run(...)
+end
+
+local IS_OPTIONAL = { verb = true, run = true, alone = true }
+
+-- Without its call, `settings.max_moves` would be nil.
+---@param key any
+---@return nil
+function Verb.__index(self, key)
+  if IS_OPTIONAL[key] or type(key) ~= "string" then
+    return nil
+  end
+  local commands = {}
+  for name, value in pairs(self) do
+    commands[name] = getmetatable(value) == Verb or nil
+  end
+  local meant = nearest(key, commands)
+  local advice = ("%s is a function, so call it first"):format(self.shown)
+  if meant then
+    advice = ("did you mean %s.%s?"):format(self.shown, meant)
+  end
+  error(("%s.%s was never set; %s"):format(self.shown, key, advice), 2)
 end
 
 ---@return string
@@ -76,6 +99,21 @@ local function check_for_empty_results(session, verb, ...)
   end
 end
 
+-- A script that previews its changes reads the same fields with and without `dry_run`, so the result may have both.
+---@param verb table
+---@param call table
+local function mark_fields(verb, call)
+  local shape = call.returns or verb.returns
+  if shape and call.options["dry-run"] then
+    shape = "dry_run|" .. shape
+  elseif shape and options.find(verb.options, "--dry-run") then
+    shape = shape .. "|dry_run"
+  end
+  if shape then
+    fields.mark(call.value, shape)
+  end
+end
+
 local function verb_function(session, verb)
   return setmetatable({
     verb = verb, shown = function_name(verb), about = verb.about,
@@ -83,6 +121,7 @@ local function verb_function(session, verb)
       if verb.raw then
         client.fail(EXIT.USAGE, ("%s is not available in Lua; run `veena %s`"):format(verb.name, verb.name))
       end
+      local _ <close> = fields.suspend_checks()
       check_for_empty_results(session, verb, ...)
       local call = arguments.read(verb, session.global, ...)
       call.switch_context = session.switch_context
@@ -94,11 +133,8 @@ local function verb_function(session, verb)
         client.fail(status, verb.name .. ": the check did not pass")
       end
       if call.value then
-        records.mark_result(verb, call.value)
-        local list = rows.mark(verb, call.value, call.tell ~= nil)
-        if session.is_at_prompt and call.tell then
-          printed.add_fields(call.value, list or {}, call.tell)
-        end
+        mark_fields(verb, call)
+        rows.mark(verb, call.value, call.tell ~= nil)
         values.set_printer(call.value, call.tell)
         return call.value
       end

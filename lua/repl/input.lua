@@ -1,18 +1,21 @@
 -- Turn typed, pasted or piped text into something to run: a command line, a Lua expression or Lua statements.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
-local command = require "veena.command"
-local help = require "veena.help"
+local command = require "veena.shell.command"
+local files = require "veena.client.files"
+local help = require "veena.shell.help"
 local option_text = require "veena.repl.option_text"
-local options = require "veena.options"
+local options = require "veena.shell.options"
 local pager = require "veena.repl.pager"
-local spellings = require "veena.spellings"
+local spellings = require "veena.shell.spellings"
+local strings = require "veena.strings"
 local tokens = require "veena.repl.tokens"
 
 local input = {}
 
-local BOM = "^\xef\xbb\xbf"
+local SCRIPT_BYTES_MAX = 64 << 20
+
 local PSQL = { ["\\q"] = "quit", ["\\?"] = "help", ["\\h"] = "help", ["?"] = "help" }
 
 -- Most Lua has none of these, and then needs no closer look.
@@ -68,7 +71,7 @@ end
 ---@return string? problem
 ---@return boolean? is_unfinished whether further lines may complete the text
 function input.compile(session, text)
-  text = text:gsub(BOM, "")
+  text = strings.decode(text, "the input") or text -- The first line of a pipe may have a byte order mark.
   text = PSQL[text:match("^%s*(%S+)%s*$")] or text
   local line = text:gsub("\\\r?\n", " ")
   if session.is_command(line) then
@@ -197,15 +200,20 @@ function input.load_file(session, path, arguments)
     return nil, "cannot open " .. problem
   end
   local name = path == "-" and "stdin" or path
-  local text, read_error = file:read("a")
+  local bytes, read_error = files.read_rest(file, SCRIPT_BYTES_MAX)
   if path ~= "-" then
     file:close()
   end
-  if not text then
+  if read_error then
     return nil, ("cannot read %s: %s"):format(name, read_error)
+  elseif not bytes then
+    return nil, name .. " is too large: a script can have at most 64 MiB"
   end
-  text = text:gsub(BOM, ""):gsub("^#[^\n]*", "")
-  require("veena.repl.records").note_own_fields(text)
+  local text, encoding_error = strings.decode(bytes, name)
+  if not text then
+    return nil, encoding_error
+  end
+  text = text:gsub("^#[^\n]*", "")
   local chunk, syntax_error = load(text, (path == "-" and "=" or "@") .. name, "t", session.env)
   problem = syntax_error or find_stray_option(session, text, name, true)
   for _, argument in ipairs(arguments or {}) do

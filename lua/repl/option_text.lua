@@ -1,8 +1,8 @@
 -- Tell a command's options from prose, in a Lua comment or on the line below a statement.
 
 local READERS = require "veena.repl.readers"
-local help = require "veena.help"
-local options = require "veena.options"
+local help = require "veena.shell.help"
+local options = require "veena.shell.options"
 
 local option_text = {}
 

@@ -1,7 +1,7 @@
 -- Send output that does not fit the screen through a pager.
 
 local term = require "veena.term"
-local terminal = require "veena.terminal"
+local terminal = require "veena.text.terminal"
 
 -- Not every system has `less`.
 local PAGER = "if command -v less >/dev/null; then exec less -FRX; else exec more; fi"

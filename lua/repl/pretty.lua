@@ -1,7 +1,8 @@
 -- Print any Lua table for a person: a list of records as a table that fits the terminal, anything else indented.
 
+local added_fields = require("veena.repl.fields").added_to
 local json = require "veena.json"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local records = require "veena.repl.records"
 local term = require "veena.term"
 local tokens = require "veena.repl.tokens"
@@ -155,7 +156,7 @@ local function read_records(list)
       return nil
     end
     all[i] = fields
-    for name in pairs(records.added_fields(item)) do
+    for name in pairs(added_fields(item)) do
       added[name] = true
     end
   end

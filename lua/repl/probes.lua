@@ -13,7 +13,7 @@ local probes = { VARIABLE = "_veena_probes" }
 ---@field label string the expression as it was typed
 ---@field field? string the name after its last dot
 ---@field owner_label? string the text before that dot
----@field expects_nil? boolean the code compares the field with nil, or assigns it
+---@field expects_nil? boolean the code compares an indexed value with nil, or assigns one
 ---@field is_iterated? boolean a loop runs over it; otherwise the code takes its length
 ---@field is_negated? boolean it stands between `not` and a comparison
 ---@field has_hyphen? boolean its pattern has an unescaped hyphen after a letter or digit
@@ -21,7 +21,6 @@ local probes = { VARIABLE = "_veena_probes" }
 ---@field latest? any
 ---@field values any[] its first distinct values, without nil
 ---@field owner? any the latest value before the dot
----@field owners any[] the first distinct ones
 ---@field owner_of_nil? any one for which the field was nil
 ---@field other? any the latest value that it was compared with, other than nil
 ---@field matches integer how often the two were equal
@@ -126,18 +125,17 @@ local function find_search(list, chain)
   return nil
 end
 
----Returns the names of the fields that the code assigns, or compares with nil. "]" stands for an index.
----@type fun(list: repl.Token[]): table<string, boolean>
-local function find_optional_fields(list)
-  local is_optional = {}
+---Whether the code assigns an indexed value, or compares one with nil.
+---@type fun(list: repl.Token[]): boolean
+local function expects_absent_keys(list)
   for at, token in ipairs(list) do
     local operator = tokens.text_at(list, at + 1)
     local is_tested = IS_EQUALITY[operator] and tokens.text_at(list, at + 2) == "nil"
-    if (tokens.text_at(list, at - 1) == "." or token.text == "]") and (operator == "=" or is_tested) then
-      is_optional[token.text] = true
+    if token.text == "]" and (operator == "=" or is_tested) then
+      return true
     end
   end
-  return is_optional
+  return false
 end
 
 ---@type fun(list: any[], value: any)
@@ -158,7 +156,6 @@ local function clear(probe)
   probe.count = 0
   probe.matches = 0
   probe.values = {}
-  probe.owners = {}
   probe.owner_of_nil = nil
   probe.other = nil
 end
@@ -170,7 +167,6 @@ local function new_calls(all)
   function calls.owner(number, value)
     local probe = all[number]
     probe.owner = value
-    keep(probe.owners, value)
     if value == nil then
       last_nil = probe.owner_label
       reads_since_nil = 0
@@ -212,7 +208,6 @@ end
 ---@type fun(text: string): string, table
 function probes.insert(text)
   local list = tokens.scan(text)
-  local is_optional = find_optional_fields(list)
   local all = {}
   local before = {}
   local after = {}
@@ -235,7 +230,6 @@ function probes.insert(text)
     local probe = add("field", chain, chain.field)
     probe.field = list[chain.field].text
     probe.owner_label = source(chain.first, chain.field - 2)
-    probe.expects_nil = is_optional[probe.field]
     wrap("owner", chain.first, chain.field - 2)
   end
   -- The probe of the whole chain is added first, because it encloses that of the field.
@@ -259,7 +253,7 @@ function probes.insert(text)
       local arguments = source(search, chain.last)
       add("search", chain, chain.last).has_hyphen = arguments:find("^%(? ?[\"'][^[,]*[^%%]%w%-[^,]*$") ~= nil
     elseif list[chain.last].text == "]" then
-      add("lookup", chain, chain.last).expects_nil = is_optional["]"]
+      add("lookup", chain, chain.last).expects_nil = expects_absent_keys(list)
     elseif other then
       add("value", chain, chain.last)
     end

@@ -1,6 +1,7 @@
 -- Let a command's result act as the rows that it prints, and a row as an argument of the next command.
 
-local formats = require "veena.formats"
+local fields = require "veena.repl.fields"
+local formats = require "veena.shell.formats"
 
 local rows = {}
 
@@ -23,7 +24,11 @@ end
 ---@param value any
 ---@return string?
 function rows.name_of(value)
-  local name = type(value) == "table" and responses[value] and formats.name_of(value, responses[value])
+  if type(value) ~= "table" or not responses[value] then
+    return nil
+  end
+  local _ <close> = fields.suspend_checks()
+  local name = formats.name_of(value, responses[value])
   if name then
     return tostring(name)
   end
@@ -35,21 +40,6 @@ end
 ---@return boolean
 function rows.is_empty_result(value)
   return type(value) == "table" and is_result[value] == true and value[1] == nil
-end
-
----A response wraps its list in an object. Its fields and its JSON stay, and `ipairs` and `#` see the list.
----@param response table
----@param list table[]
-local function expose(response, list)
-  setmetatable(response, {
-    __index = function(_, key)
-      if math.type(key) == "integer" then
-        return list[key]
-      end
-      return nil
-    end,
-    __len = function() return #list end,
-  })
 end
 
 ---Returns the list that the response prints as rows. One with several lists needs the command's `rows`.
@@ -72,14 +62,20 @@ local function find_list(verb, response)
   return found
 end
 
+---@param result table
+---@param is_read boolean
+---@return any
+local function is_record(result, is_read)
+  return rawget(result, "id") or rawget(result, "partition") or rawget(result, "name") and not is_read
+end
+
 ---@param verb table
 ---@param result any
 ---@param is_read boolean the command has changed nothing
----@return table[]? list the records that it prints as rows
 function rows.mark(verb, result, is_read)
   if type(result) ~= "table" then
     return
-  elseif verb.names == "one" or result.id or result.partition or result.name and not is_read then
+  elseif verb.names == "one" or is_record(result, is_read) then
     rows.mark_record(result)
     return
   end
@@ -88,7 +84,7 @@ function rows.mark(verb, result, is_read)
   end
   local list = result
   if not result[1] then
-    list = is_read and not getmetatable(result) and find_list(verb, result) or {}
+    list = is_read and find_list(verb, result) or {}
   end
   for _, record in ipairs(list) do
     if type(record) == "table" then
@@ -96,9 +92,8 @@ function rows.mark(verb, result, is_read)
     end
   end
   if list[1] and list ~= result then
-    expose(result, list)
+    fields.expose_rows(result, list)
   end
-  return list
 end
 
 return rows

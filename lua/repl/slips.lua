@@ -1,6 +1,5 @@
 -- Notes at the prompt on statements that are valid Lua, but probably not what was meant.
 
-local conditions = require "veena.conditions"
 local functions = require "veena.repl.functions"
 local probes = require "veena.repl.probes"
 local records = require "veena.repl.records"
@@ -8,7 +7,6 @@ local values = require "veena.repl.values"
 
 local slips = {}
 
-local FIELDS_SHOWN = 40
 local VALUES_SHOWN = 5
 local NOTES_MAX = 5
 
@@ -28,42 +26,13 @@ local function format_value(value)
   return tostring(value)
 end
 
----Returns the end of a sentence about the tables, such as "has the fields a, b". Members differ in their fields.
----@type fun(tables: table[]): string
-local function describe_fields(tables)
-  local is_field = {}
-  for _, value in ipairs(tables) do
-    for name in pairs(value) do
-      is_field[name] = type(name) == "string" or nil
-    end
-    for _, column in ipairs(records.columns(value)) do
-      is_field[column.name] = is_field[column.name] or value[column.name] ~= nil or nil
-    end
-  end
-  local names = {}
-  for name in pairs(is_field) do
-    table.insert(names, name)
-  end
-  table.sort(names)
-  if names[1] then
-    return "has the fields " .. join(names, FIELDS_SHOWN)
-  end
-  return tables[1][1] ~= nil and "is a list" or "is empty"
-end
-
 ---@type fun(probe: repl.Probe): string?
 local function explain_nil(probe)
-  local note = ("`%s` was %s"):format(probe.label, probe.count > 1 and "always nil" or "nil")
-  if probe.expects_nil or probe.kind == "value" then
-    return nil
-  elseif probe.kind ~= "field" then
-    return probe.count > 1 and note or nil
-  elseif functions.is_function(probe.owner) then
-    return ("%s; `%s` is a function, so call it first"):format(note, probe.owner_label)
-  elseif type(probe.owner) == "table" then
-    return ("%s; `%s` %s"):format(note, probe.owner_label, describe_fields(probe.owners))
+  local is_search = probe.kind == "lookup" or probe.kind == "search"
+  if is_search and probe.count > 1 and not probe.expects_nil then
+    return ("`%s` was always nil"):format(probe.label)
   end
-  return ("%s; `%s` is a %s"):format(note, probe.owner_label, type(probe.owner))
+  return nil
 end
 
 ---In `x == "a" or x == "b"`, the second probe sees only some of the values, so this collects those of both.
@@ -93,7 +62,7 @@ local function explain_mismatch(probe, finished)
   end
   local example = probe.values[1]
   if type(example) == "table" then
-    return ("%s; it is a table that %s"):format(start, describe_fields{ example })
+    return start .. "; it is a table, so compare one of its fields"
   elseif type(probe.other) == "table" then
     return ("`%s` is a %s, and was compared with a table"):format(probe.label, type(example))
   elseif UNIT_OF[probe.field] and type(example) == "number" then
@@ -106,9 +75,9 @@ end
 ---@type fun(probe: repl.Probe): string?
 local function explain_partition(probe)
   local single = probe.owner_of_nil
-  if probe.field == "state" and probe.matches == 0 and records.is_assignment(probe.owner) then
+  if probe.field == "state" and probe.matches == 0 and records.is_assignment(probe.owner) and probe.owner.condition then
     return ("a partition's field `state` is %q here; its column STATE shows `condition.state`, which is %q")
-      :format(probe.owner.state, conditions.of_partition(probe.owner).state)
+      :format(probe.owner.state, probe.owner.condition.state)
   elseif probe.field == "replicas" and records.is_assignment(single) and single.leader and not single.stateless then
     return ("%s/%d is not replicated, so its `replicas` is nil; it is stored on its `leader`")
       :format(single.topic, single.partition)
@@ -153,8 +122,7 @@ local function explain(probe, finished)
   return nil
 end
 
----Returns notes on the last statement: fields that had no value, comparisons that never held, and assignments that did
----not reach the cluster.
+---Returns notes on the last statement: comparisons that never held, and assignments that did not reach the cluster.
 ---@param has_failed boolean
 ---@return string[]
 function slips.list_surprises(has_failed)

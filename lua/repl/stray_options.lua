@@ -5,7 +5,7 @@
 
 local option_text = require "veena.repl.option_text"
 local tokens = require "veena.repl.tokens"
-local verbs = require "veena.verbs"
+local verbs = require "veena.shell.verbs"
 
 local METHODS = { alter = "topics alter", delete = "topics delete" }
 -- In Lua, `True` or `yes` is an unset variable.
@@ -19,7 +19,7 @@ local OUTSIDE = "the options are outside the call; put all arguments inside one 
 ---@class repl.Text
 ---@field list repl.Token[]
 ---@field calls repl.Call[]
----@field is_script boolean It is a file, which may have been written for an earlier release.
+---@field is_script boolean It is a file, whose comments are less likely to be typed options.
 ---@field is_set fun(name: string): boolean whether the text or the session has such a variable
 
 ---@class repl.Call

@@ -1,42 +1,65 @@
--- Catch a global that is read but was never set. In `topics{ label = wnated }`, its nil would select every topic.
+-- Refuse a global that is read but was never set. In `topics{ label = wnated }`, its nil would select every topic.
 
-local terminal = require "veena.terminal"
+local nearest = require "veena.repl.nearest"
 
 local unset_names = {}
 
----@class repl.UnsetName the error at the prompt
----@field unset_name string
----@field message string
-
----@param name string
----@param source debuginfo of the code that reads the name
-local function warn(name, source)
-  local place = ("%s:%d"):format(source.short_src, source.currentline)
-  terminal.complain(("warning: %s: %s was never set, so it is nil"):format(place, name))
+---Adds the local variables of the running functions that come from one source.
+---@param names table<string, true>
+---@param source string
+local function add_locals(names, source)
+  for level = 2, math.huge do
+    local frame = debug.getinfo(level, "S")
+    if not frame then
+      return
+    end
+    local index = 1
+    while frame.source == source and debug.getlocal(level, index) do
+      names[debug.getlocal(level, index)] = true
+      index = index + 1
+    end
+  end
 end
 
----Makes `env` fall back to Lua's globals. Any other name gets one warning, because a script may rely on an unset
----switch. Once `session.is_at_prompt` is set, it raises an error instead. Assigning nil counts as setting a name.
+---@param name string
+---@param scopes table[] whose keys are names of variables
+---@param source string of the code that reads the name
+---@return string
+local function explain(name, scopes, source)
+  local names = {}
+  for _, scope in ipairs(scopes) do
+    for each in pairs(scope) do
+      names[each] = true
+    end
+  end
+  add_locals(names, source)
+  names[name] = nil -- It can be a local of another function.
+  local meant = nearest(name, names)
+  if meant then
+    return ("%s was never set; did you mean %s?"):format(name, meant)
+  end
+  return ("%s was never set; help() lists the functions, and `%s = nil` declares a variable"):format(name, name)
+end
+
+---Makes `env` fall back to Lua's globals, and raise an error for any other name. Assigning nil also sets a name.
 ---@param env table
----@param session table
-function unset_names.watch(env, session)
-  local is_known = {}
+---@param locals repl.Locals those that earlier inputs have declared
+function unset_names.watch(env, locals)
+  local is_set = {}
   local function read(_, name)
     local value = _G[name]
-    if value ~= nil or is_known[name] or type(name) ~= "string" then
+    if value ~= nil or is_set[name] or type(name) ~= "string" then
       return value
     end
-    if session.is_at_prompt then
-      error({ unset_name = name, message = ("%s was never set"):format(name) }, 0)
-    end
-    is_known[name] = true
-    warn(name, debug.getinfo(2, "Sl"))
-    return nil
+    error(explain(name, { env, is_set, locals.getters, _G }, debug.getinfo(2, "S").source), 2)
   end
   -- A variable that has a value is stored in `env`, so setting it to nil later does not come here.
   local function write(_, name, value)
-    is_known[name] = true
+    is_set[name] = true
     rawset(env, name, value)
+  end
+  for name in pairs(env) do
+    is_set[name] = true
   end
   setmetatable(env, { __index = read, __newindex = write })
 end

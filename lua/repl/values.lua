@@ -3,12 +3,13 @@
 -- On a terminal, a list of records is a table and any other Lua table is indented. In a pipe, a Lua table is one line
 -- of JSON, which scripts read. In both, the result of a command prints as that command does.
 
+local fields = require "veena.repl.fields"
 local json = require "veena.json"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local records = require "veena.repl.records"
 local rows = require "veena.repl.rows"
-local terminal = require "veena.terminal"
-local verbs = require "veena.verbs"
+local terminal = require "veena.text.terminal"
+local verbs = require "veena.shell.verbs"
 
 local values = {}
 
@@ -75,10 +76,10 @@ end
 
 -- Prints records of one kind as the command that lists them does. Returns false for any other list.
 local function show_as_command(list, keeps_order)
-  local plural, plain = records.kind_of(list[1]), {}
+  local plural, plain = records.listed_by(list[1]), {}
   for _, item in pairs(list) do
-    local kind = records.kind_of(item)
-    local _, record = records.kind_of(list[#plain + 1])
+    local kind = records.listed_by(item)
+    local _, record = records.listed_by(list[#plain + 1])
     if not kind or kind ~= plural or not record then
       return false
     end
@@ -133,6 +134,7 @@ end
 
 ---@param value any
 function values.show(value)
+  local _ <close> = fields.suspend_checks()
   terminal.guard(show, value)
 end
 

@@ -52,9 +52,7 @@ function agreement.list_differences(real, replayed)
     end
   end
   compare(COUNTS, TOLERANCE_COUNT)
-  if real.down_s then -- A server of 0.7.0 does not count the shards that have no worker.
-    compare(DOWNTIMES, TOLERANCE_S * math.max(1, replayed.most_down or 0))
-  end
+  compare(DOWNTIMES, TOLERANCE_S * math.max(1, replayed.most_down or 0))
   return differences
 end
 

@@ -1,6 +1,6 @@
 -- The rows of a replay's report, and how two replays compare in them. In every row, less is better.
 
-local format_bytes = require "veena.format_bytes"
+local format_bytes = require "veena.spec.format_bytes"
 
 local figures = {}
 

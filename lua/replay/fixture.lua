@@ -4,7 +4,7 @@
 
 local agreement = require "veena.replay.agreement"
 local figures = require "veena.replay.figures"
-local literal = require "veena.literal"
+local literal = require "veena.text.literal"
 local maps = require "veena.spec.maps"
 local period = require "veena.replay.period"
 local spec = require "veena.spec"

@@ -10,13 +10,18 @@ local maps = require "veena.spec.maps"
 ---@field package topics table<string, table> the records of the stateless topics
 ---@field package group_of table<string, integer> by topic
 ---@field package workers table<string, { groups: table<integer, true> }> the running ones
+---@field package patterns table<string, { topics: string[], tags: table? }> by the id of a running worker
 local Groups = {}
 Groups.__index = Groups
 
 ---@param history table the response of GET /v1/replay
 ---@return veena.ReplayGroups
 function Groups.new(history)
-  local self = setmetatable({ list = {}, start = history.view, topics = {}, group_of = {}, workers = {} }, Groups)
+  local self = setmetatable({ list = {}, start = history.view, topics = {}, group_of = {}, workers = {},
+    patterns = {} }, Groups)
+  for id, topics in pairs(history.worker_patterns or {}) do
+    self.patterns[id] = { topics = topics }
+  end
   for _, topic in ipairs(history.stateless_topics) do
     self.topics[topic.name] = topic
   end
@@ -71,13 +76,44 @@ local function add_group(self, join, topics)
   return #self.list
 end
 
+---@param list string[] a worker's names and patterns
+---@param topic string
+---@return boolean
+local function matches_pattern(list, topic)
+  for _, pattern in ipairs(list) do
+    local prefix = pattern:match("^(.*)%*$")
+    if prefix and topic:sub(1, #prefix) == prefix then
+      return true
+    end
+  end
+  return false
+end
+
+---Returns the names in the list, and the topics that its patterns match.
+---@param self veena.ReplayGroups
+---@param list string[]
+---@return string[]
+local function expand(self, list)
+  local names = {}
+  for _, name in ipairs(list) do
+    names[name] = true
+  end
+  for name in pairs(self.topics) do
+    if matches_pattern(list, name) then
+      names[name] = true
+    end
+  end
+  return maps.sorted_keys(names)
+end
+
 ---@param self veena.ReplayGroups
 ---@param join table
 ---@return table[] events
 local function route_join(self, join)
   local groups = {}
   local unserved = {}
-  for _, name in ipairs(join.topics) do
+  self.patterns[join.member] = { topics = join.topics, tags = join.tags }
+  for _, name in ipairs(expand(self, join.topics)) do
     if self.group_of[name] then
       groups[self.group_of[name]] = true
     elseif self.topics[name] then
@@ -95,6 +131,33 @@ local function route_join(self, join)
   return routed
 end
 
+---Brings a new topic to the workers whose patterns match it. Those that have had no topic yet join only now.
+---@param self veena.ReplayGroups
+---@param event table
+---@return table[] events
+local function route_new_topic(self, event)
+  local routed = {}
+  local joining = {}
+  for _, id in ipairs(maps.sorted_keys(self.patterns)) do
+    if matches_pattern(self.patterns[id].topics, event.topic) then
+      local group = self.workers[id] and maps.sorted_keys(self.workers[id].groups)[1]
+      if not group then
+        table.insert(joining, id)
+      elseif not routed[1] then
+        self.group_of[event.topic] = group
+        table.insert(routed, copy_for(event, group))
+      end
+    end
+  end
+  for _, id in ipairs(joining) do
+    local worker = self.patterns[id]
+    local joins = route_join(self, { event = "join", kind = "worker", member = id, at_s = event.at_s,
+      topics = worker.topics, tags = worker.tags })
+    table.move(joins, 1, #joins, #routed + 1, routed)
+  end
+  return routed
+end
+
 ---@param self veena.ReplayGroups
 ---@param event table
 ---@return table[] events
@@ -108,6 +171,8 @@ local function route_topic_event(self, event)
   end
   if group then
     return { copy_for(event, group) }
+  elseif event.event == "put_topic" then
+    return route_new_topic(self, event)
   end
   return {} -- Without a worker nothing is decided. The topic's first worker brings it into a group.
 end
@@ -122,6 +187,9 @@ function Groups:route(event)
   elseif event.event == "join" and event.kind == "worker" then
     local routed = route_join(self, event)
     return next(self.workers[event.member].groups) and routed
+  end
+  if event.event == "leave" or event.event == "silence" then -- For a worker, a silence ends in its expiry.
+    self.patterns[event.member] = nil
   end
   local worker = self.workers[event.member]
   if not worker then

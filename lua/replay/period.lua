@@ -1,6 +1,6 @@
 -- Read the options --since and --until, and download that period from a server.
 
-local EXIT = require "veena.exit_codes"
+local EXIT = require "veena.client.exit_codes"
 local client = require "veena.client"
 local progress = require "veena.progress"
 local spec = require "veena.spec"
@@ -15,44 +15,23 @@ local period = {}
 period.SINCE = { name = "since", kind = "text", help = "Replay the log from this long ago (12h), or from a UTC time" }
 period.UNTIL = { name = "until", kind = "text", help = "End the replay this long ago, or at a UTC time; default: now" }
 
-local DAY_S = 86400
+local TIME_FORMAT = "%Y-%m-%dT%H:%M:%SZ"
 
 ---@param ms number Unix time
 ---@return string
 function period.format_time(ms)
-  return os.date("!%Y-%m-%dT%H:%M:%SZ", math.floor(ms / 1000)) --[[@as string]]
-end
-
----os.time would read the date in the local time zone.
----@param year integer
----@param month integer
----@param day integer
----@return integer days since 1970-01-01
-local function count_days(year, month, day)
-  if month <= 2 then -- A year that starts in March ends with its leap day.
-    year = year - 1
-    month = month + 12
-  end
-  return 365 * year + year // 4 - year // 100 + year // 400 + (153 * (month - 3) + 2) // 5 + day - 719469
+  return os.date("!" .. TIME_FORMAT, math.floor(ms / 1000)) --[[@as string]]
 end
 
 ---@param text string such as 2027-01-02T03:04:05Z; the seconds are optional
 ---@return integer? ms
 local function parse_time(text)
   local full = text:gsub("(T%d%d:%d%d)Z$", "%1:00Z")
-  local fields = { full:match("^(%d%d%d%d)%-(%d%d)%-(%d%d)T(%d%d):(%d%d):(%d%d)Z$") }
-  if not fields[1] then
+  local seconds = full:find("^%d%d%d%d%-") and term.parse_time(full, TIME_FORMAT) -- %Y also takes a year such as 27.
+  if not seconds or period.format_time(1000 * seconds) ~= full then -- The C library turns 30 February into March.
     return nil
   end
-  for i, field in ipairs(fields) do
-    fields[i] = tonumber(field)
-  end
-  local days = count_days(fields[1], fields[2], fields[3])
-  local ms = 1000 * (days * DAY_S + fields[4] * 3600 + fields[5] * 60 + fields[6])
-  if period.format_time(ms) ~= full then -- There is no such date.
-    return nil
-  end
-  return ms
+  return 1000 * seconds
 end
 
 ---@param command string
@@ -99,10 +78,7 @@ function period.download(c, wanted)
   progress.begin("reading the log")
   progress.show(0, 0)
   local response = c:send("GET", client.path("/v1/replay", wanted))
-  if response.status == 404 then
-    client.fail(EXIT.FAILED,
-      ("%s runs a release before 0.7.0, which cannot replay its log; upgrade that server first"):format(response.url))
-  elseif response.status ~= 200 then
+  if response.status ~= 200 then
     c:refuse(response)
   end
   return spec.json(response.body)

@@ -1,9 +1,9 @@
 -- Print the report of `veena simulate --since`.
 
 local figures = require "veena.replay.figures"
-local format_bytes = require "veena.format_bytes"
+local format_bytes = require "veena.spec.format_bytes"
 local json = require "veena.json"
-local output = require "veena.output"
+local output = require "veena.text.output"
 local period = require "veena.replay.period"
 
 local report = {}

@@ -1,4 +1,4 @@
--- Let the shards of a replay take as long to start and stop as they really did in the period.
+-- Let the shards of a replay take as long to warm up, start and stop as they really did in the period.
 
 local shard_times = {}
 
@@ -6,13 +6,14 @@ local shard_times = {}
 ---@field topic string
 ---@field start_ms? integer
 ---@field stop_ms? integer
+---@field warm_ms? integer
 
 local DEFAULT_START_S = 2 -- that of `veena worker --ready-after`
 local SLOW_START_S = 3 -- beyond the usual time
 
 ---@param measured veena.MeasuredTimes[]
 ---@param topics { name: string }[]
----@param field "start_ms"|"stop_ms"
+---@param field "start_ms"|"stop_ms"|"warm_ms"
 ---@return number? seconds the mean of those topics; nil if none of them has the field
 local function find_mean_s(measured, topics, field)
   local is_wanted = {}
@@ -39,7 +40,7 @@ function shard_times.add_to(groups, measured)
   for _, group in ipairs(groups) do
     local topics = group.cluster.topics
     group.shard_times = { start_s = find_mean_s(measured, topics, "start_ms") or DEFAULT_START_S,
-      stop_s = find_mean_s(measured, topics, "stop_ms") or 0 }
+      stop_s = find_mean_s(measured, topics, "stop_ms") or 0, warm_s = find_mean_s(measured, topics, "warm_ms") }
   end
 end
 
@@ -70,8 +71,12 @@ function shard_times.describe(group)
   if topics[2] then
     subject = subject .. ", or of another topic of its workers,"
   end
-  return ("A shard of %s takes %.1f s to start and %.1f s to stop, and never fails.")
-    :format(subject, group.shard_times.start_s, group.shard_times.stop_s)
+  local warmup = ""
+  if group.shard_times.warm_s then
+    warmup = ("%.1f s to warm up, "):format(group.shard_times.warm_s)
+  end
+  return ("A shard of %s takes %s%.1f s to start and %.1f s to stop, and never fails.")
+    :format(subject, warmup, group.shard_times.start_s, group.shard_times.stop_s)
 end
 
 return shard_times

@@ -3,7 +3,7 @@
 local Groups = require "veena.replay.groups"
 local Load = require "veena.replay.load"
 local figures = require "veena.replay.figures"
-local format_bytes = require "veena.format_bytes"
+local format_bytes = require "veena.spec.format_bytes"
 local maps = require "veena.spec.maps"
 local replay_events = require "veena.spec.replay_events"
 local shard_times = require "veena.replay.shard_times"
@@ -194,16 +194,9 @@ local function refresh_heartbeats(history)
       is_silent[event.member] = true
     end
   end
-  local noticed_s = math.huge
-  if not history.outcome.down_ms then -- A server of 0.7.0 has no event for a silence that it had already noticed.
-    noticed_s = history.view.settings.failover_after_s
-  end
   for _, view in ipairs{ history.view, table.unpack(history.worker_groups) } do
     for _, member in ipairs(view.members) do
-      local has_no_event = member.status == "alive" and not is_silent[member.id]
-      if has_no_event and (member.silent_s or 0) >= noticed_s then
-        table.insert(history.events, 1, { event = "silence", member = member.id, time_ms = history.start_ms })
-      elseif has_no_event then
+      if member.status == "alive" and not is_silent[member.id] then
         member.silent_s = 0
         member.last_heartbeat = history.start_ms // 1000
       end
@@ -233,7 +226,7 @@ local function read_outcome(history)
     dead_marks[i] = { member = mark.member, at_s = to_offset_s(history, mark.time_ms) }
   end
   local real = {}
-  for _, row in ipairs(figures.ROWS) do -- A server of 0.7.0 lacks some.
+  for _, row in ipairs(figures.ROWS) do
     local ms = outcome[row.field:gsub("_s$", "_ms")]
     if ms and row.field:find("_s$") then
       real[row.field] = ms / 1000
@@ -309,7 +302,7 @@ return function(history, today, brokers)
   refresh_heartbeats(history)
   clear_maintenance_drains(history.worker_groups)
   clear_transient_faults(history.view)
-  local measured = history.outcome.shard_times or {} -- A server of 0.7.0 measures none.
+  local measured = history.outcome.shard_times
   history.events = shard_times.drop_usual_starts(history.events, measured)
   local events, not_replayed = translate_events(history, groups, load)
   shard_times.add_to(groups.list, measured)

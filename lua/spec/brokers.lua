@@ -21,6 +21,8 @@ local leader = require "veena.spec.leader"
 ---@field stall_s? number how long they stall
 ---@field warm_up? number factor of a partition's numbers, other than `bytes`, when it has come to a new owner
 ---@field warm_up_s? number for how long
+---@field burst? number factor of a partition's reported numbers, other than `bytes`, during one minute in ten
+---@field pause_s? number for this much of every five minutes, those numbers are 0 for all partitions
 ---@field max_disk? number a copy onto a fuller disk is recorded as an overfill
 
 -- Each option's default, minimum and maximum.
@@ -28,7 +30,7 @@ local OPTIONS = {
   seed = { 1, 0, 2 ^ 53 }, copy_rate = { 100e6, 1, math.huge }, keep_s = { 600, 0, 86400 }, report_s = { 30, 0, 86400 },
   late_s = { 0, 0, 86400 }, loss = { 0, 0, 1 }, noise = { 0, 0, 1 }, size_noise = { 0, 0, 1 }, growth = { 0, 0, 10 },
   stall = { 0, 0, 1 }, stall_s = { 900, 0, math.huge }, max_disk = { 0.85, 0, 1 },
-  warm_up = { 1, 0, 1000 }, warm_up_s = { 60, 0, 86400 },
+  warm_up = { 1, 0, 1000 }, warm_up_s = { 60, 0, 86400 }, burst = { 1, 0, 1000 }, pause_s = { 0, 0, 300 },
 }
 local SETTABLE = { mute = "boolean", stalled = "boolean", down = "boolean", capacity = "number",
   other_bytes = "number" }
@@ -42,6 +44,7 @@ local VALUE_MAX = 9e18 -- of a reported number
 ---@field package disks veena.Disks
 ---@field package dice table
 ---@field package in_transit table[] reports that have not arrived
+---@field package unplaced veena.Stored[] the partitions that have never had an owner
 local Brokers = {}
 Brokers.__index = Brokers
 
@@ -115,6 +118,9 @@ end
 local function add_partitions(self, topic, in_flight)
   for _, a in ipairs(self.cluster:assignments(topic)) do
     local p = self.disks:follow(a)
+    if not p.owner then
+      table.insert(self.unplaced, p)
+    end
     if a.stats and not p.stats then
       p.stats = read_truth(a)
       self.disks:resize(p, a.stats.bytes or 0)
@@ -274,14 +280,30 @@ local function blur(self, value, noise)
   return math.min(VALUE_MAX, noise > 0 and value * math.max(0, 1 + noise * self.dice:normal()) or value)
 end
 
-local function measure(self, truth, bytes)
+---Returns the factor of a partition's numbers that its bursts and pauses have at this time.
+---@type fun(self: veena.Brokers, p: veena.Stored): number
+local function find_activity(self, p)
+  local now = self.disks.now
+  if now % 300 >= 300 - self.options.pause_s then
+    return 0
+  elseif self.options.burst == 1 then
+    return 1
+  end
+  p.burst_phase_s = p.burst_phase_s or (600 * self.dice:fraction())
+  if (now + p.burst_phase_s) % 600 < 60 then
+    return self.options.burst
+  end
+  return 1
+end
+
+local function measure(self, truth, bytes, factor)
   local stats, names = {}, {}
   for name in pairs(truth) do
     names[#names + 1] = name ~= "bytes" and name ~= "capacity" and name or nil
   end
   table.sort(names) -- The order of `pairs` would change the noise from run to run.
   for _, name in ipairs(names) do
-    stats[name] = blur(self, truth[name], self.options.noise)
+    stats[name] = blur(self, truth[name] * (factor or 1), self.options.noise)
   end
   stats.bytes = bytes and math.floor(math.min(VALUE_MAX, bytes) + 0.5)
   return stats
@@ -308,7 +330,7 @@ local function send_reports(self)
     local report = p.stats and due[p.owner]
     if report then
       local bytes = p.stats.bytes and blur(self, p.size * disks.growth, options.size_noise)
-      local stats = measure(self, find_load(self, p), bytes)
+      local stats = measure(self, find_load(self, p), bytes, find_activity(self, p))
       report[#report + 1] = { topic = p.topic, partition = p.partition, stats = stats }
     end
   end
@@ -360,6 +382,14 @@ function Brokers:follow(changes)
   for _, change in ipairs(changes) do
     if change.topic then
       self.disks:follow(self.cluster:assignment(change.topic, change.partition))
+    end
+  end
+  local unplaced = self.unplaced -- A first placement is not among the changes.
+  self.unplaced = {}
+  for _, p in ipairs(unplaced) do
+    local a = self.cluster:assignment(p.topic, p.partition)
+    if a and not self.disks:follow(a).owner then
+      table.insert(self.unplaced, p)
     end
   end
 end
@@ -471,7 +501,7 @@ return function(c, options, in_flight)
     cluster = controller.copy(c)
   end
   local self = setmetatable({ cluster = cluster, options = checked, dice = random,
-    rule_rates = {}, in_transit = {}, overfills = {} }, Brokers)
+    rule_rates = {}, in_transit = {}, unplaced = {}, overfills = {} }, Brokers)
   self.disks = Disks.new(checked, random, function(p) return find_copy_limit(self, p) end)
   local members = c:members()
   for _, m in ipairs(members) do

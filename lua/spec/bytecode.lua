@@ -2,6 +2,8 @@
 --
 -- The layout is that of `string.dump` in Lua 5.4; see ldump.c and lopcodes.h there.
 
+local stored_source = require "veena.spec.stored_source"
+
 local bytecode = {}
 
 local HEADER_BYTES = 32 -- including the main function's number of upvalues
@@ -145,7 +147,7 @@ end
 ---@param source string
 ---@return veena.CompiledFunction[]
 function bytecode.list_functions(source)
-  local chunk = load(source:gsub("^\xef\xbb\xbf", ""), "=source", "t")
+  local chunk = load(stored_source.normalize(source), "=source", "t")
   local functions = {}
   if chunk then
     read_function({ dump = string.dump(chunk), at = HEADER_BYTES + 1 }, functions, nil)

@@ -6,7 +6,7 @@
 -- `p` is a policy or a table of them; a missing placement or rebalance policy is the shipped one. Seeds are
 -- consecutive, so `{ seed = S, clusters = 1 }` replays one cluster. The check stops at the first broken property,
 -- unless `all` is set. The option `found(failure)` is called before the failure is shrunk, and `progress(ran, count)`
--- after each cluster.
+-- after each cluster. With the option `fork`, which is that of veena.forks, other processes run the seeds.
 --
 -- The properties of load_trial.lua assume that a policy cares about load, so they are warnings unless the option
 -- `strict` or the policy's `check.strict` is set, or `properties` names them.
@@ -16,6 +16,8 @@ local clusters = require "veena.spec.clusters"
 local controller = require "veena.spec.controller"
 local leader = require "veena.spec.leader"
 local load_trial = require "veena.spec.load_trial"
+local maps = require "veena.spec.maps"
+local shard_trial = require "veena.spec.shard_trial"
 local shrink = require "veena.spec.shrink"
 local tell = require "veena.spec.tell"
 local trial = require "veena.spec.trial"
@@ -160,6 +162,44 @@ local function is_given(given, name)
   return false
 end
 
+---Counts the warnings that calls of the policies have caused so far, and that the check reports.
+---@param policies table<string, userdata> by kind
+---@return integer
+local function count_warnings(policies)
+  local count = 0
+  for _, policy in pairs(policies) do
+    for _, warning in ipairs(warning_records.read(veena.inspect(policy))) do
+      if not warning_records.CODES[warning.code].is_about_cluster then
+        count = count + 1
+      end
+    end
+  end
+  return count
+end
+
+---Lets other processes run the clusters after `ran`, for as long as they pass. The caller repeats the first that
+---does not, so its failure, and everything after it, is the same as without those processes.
+---@param fork fun(first: integer, last: integer, job: fun(number: integer): string?): table
+---@param ran integer
+---@param count integer
+---@param try fun(number: integer): string? returns nil unless that cluster passes
+---@param on_pass fun(result: string) is called in the order of the clusters
+local function skip_passing(fork, ran, count, try, on_pass)
+  local copies <close> = fork(ran + 1, count, try)
+  local results = {}
+  for number, result in copies.read, copies do
+    results[number] = result
+    while results[ran + 1] do
+      ran = ran + 1
+      on_pass(results[ran])
+      results[ran] = nil
+    end
+    if results[ran + 1] == false then
+      return
+    end
+  end
+end
+
 return function(p, options)
   options = options or {}
   local policies, given = complete(p)
@@ -174,20 +214,55 @@ return function(p, options)
   local hints = hints_of(policies, options.hints)
   local first, count = options.seed or 1, options.clusters or CLUSTERS
   local failures, ran = {}, 0
+  local function count_cluster()
+    ran = ran + 1
+    if options.progress then
+      options.progress(ran, count)
+    end
+  end
+  local function run_ideal(case)
+    return next(left) and trial.run(policies, case, left, failures[1] and { left = WORK // 100 }, called)
+  end
+  local function is_load_due(number)
+    return next(left_load) and (count == 1 or number % LOAD_EVERY == 0 or not has_ideal)
+      and (options.all or not failures[1])
+  end
+  -- A policy keeps its warnings in its own process, so the caller also repeats a cluster that causes a new one.
+  local function try(number)
+    local seed = first + number - 1
+    local warned = count_warnings(policies)
+    if run_ideal(clusters.draw(seed, hints))
+      or is_load_due(number) and next(load_trial.run(policies, seed, hints, left_load))
+      or count_warnings(policies) > warned then
+      return nil
+    end
+    return table.concat(maps.sorted_keys(called), " ")
+  end
+  local function on_pass(called_kinds)
+    for kind in called_kinds:gmatch("%S+") do
+      called[kind] = true
+    end
+    count_cluster()
+  end
   while ran < count and (next(left) or next(left_load)) and (options.all or not failures[1]) do
+    if options.fork then
+      skip_passing(options.fork, ran, count, try, on_pass)
+      if ran == count then
+        break
+      end
+    end
     local case = clusters.draw(first + ran, hints)
-    local broken = next(left) and trial.run(policies, case, left, failures[1] and { left = WORK // 100 }, called)
+    local broken = run_ideal(case)
     while broken do
       if options.found then
-        options.found{ property = broken.property, about = trial.PROPERTIES[broken.property], seed = case.seed }
+        options.found{ property = broken.property, about = trial.PROPERTIES[broken.property], seed = case.seed,
+          message = broken.message }
       end
       failures[#failures + 1] = explain(policies, case, broken.property, left)
       left[broken.property] = nil
       broken = options.all and trial.run(policies, case, left, { left = WORK // 100 })
     end
-    local is_due = next(left_load) and (count == 1 or (ran + 1) % LOAD_EVERY == 0 or not has_ideal)
-      and (options.all or not failures[1])
-    for _, f in ipairs(is_due and check_load(policies, case.seed, hints, left_load) or {}) do
+    for _, f in ipairs(is_load_due(ran + 1) and check_load(policies, case.seed, hints, left_load) or {}) do
       if not is_strict then
         table.insert(warnings, warning_records.new("property_violated",
           { property = f.property, seed = f.seed, problem = f.message }))
@@ -198,9 +273,15 @@ return function(p, options)
         end
       end
     end
-    ran = ran + 1
-    if options.progress then
-      options.progress(ran, count)
+    count_cluster()
+  end
+  local shard_problem = left.answers and is_given(given, "liveness") and (options.all or not failures[1])
+    and shard_trial.run(policies.liveness)
+  if shard_problem then
+    table.insert(failures,
+      { property = "answers", about = trial.PROPERTIES.answers, seed = first, message = shard_problem })
+    if options.found then
+      options.found(failures[#failures])
     end
   end
   for _, kind in ipairs(has_ideal and not (failures[1] or options.may_be_uncalled) and given or {}) do

@@ -26,6 +26,7 @@
 ---@field holders table<veena.Disk, true>
 ---@field owner? veena.Disk
 ---@field owned_at number when it came to that owner; -math.huge if it was there from the start
+---@field burst_phase_s? number
 ---@field load_at? fun(age_s: number): table<string, number> overrides `stats`, by the time on its owner
 ---@field copy? { to: veena.Disk, done: number, stall_s: number, is_repair: boolean, overfill: table? }
 ---@field is_active? boolean it is listed in `active`
@@ -38,8 +39,9 @@
 ---@field growth number the factor by which all partitions have grown
 ---@field members veena.Disk[]
 ---@field by_id table<string, veena.Disk>
----@field partitions veena.Stored[]
+---@field partitions veena.Stored[] those of a deleted topic stay, without an owner or holders
 ---@field by_name table<string, veena.Stored>
+---@field by_topic table<string, veena.Stored[]>
 ---@field active veena.Stored[] those whose replicas may change without an intent
 local Disks = {}
 Disks.__index = Disks
@@ -50,7 +52,7 @@ Disks.__index = Disks
 ---@return veena.Disks
 function Disks.new(options, dice, find_limit)
   return setmetatable({ options = options, dice = dice, now = 0, growth = 1, members = {}, by_id = {}, partitions = {},
-    by_name = {}, active = {}, find_limit = find_limit }, Disks)
+    by_name = {}, by_topic = {}, active = {}, find_limit = find_limit }, Disks)
 end
 
 ---@param id string
@@ -105,6 +107,8 @@ function Disks:follow(a)
     p = { topic = a.topic, partition = a.partition, name = name, size = 0, holders = {}, owned_at = -math.huge,
       owner = self.by_id[a.owner_id] }
     self.partitions[#self.partitions + 1], self.by_name[name] = p, p
+    self.by_topic[a.topic] = self.by_topic[a.topic] or {}
+    table.insert(self.by_topic[a.topic], p)
   end
   local holders, target, is_repair, is_changing = read_replicas(self, a)
   local copy = p.copy
@@ -148,30 +152,21 @@ function Disks:follow_active(c)
   end
 end
 
----@param list veena.Stored[]
+---Its data leaves the disks as that of a moved replica does.
 ---@param topic string
----@return veena.Stored[]
-local function without_topic(list, topic)
+function Disks:drop_topic(topic)
+  for _, p in ipairs(self.by_topic[topic] or {}) do
+    self:follow{ topic = topic, partition = p.partition, replicas = {} }
+    self.by_name[p.name] = nil
+  end
+  self.by_topic[topic] = nil
   local rest = {}
-  for _, p in ipairs(list) do
+  for _, p in ipairs(self.active) do
     if p.topic ~= topic then
       table.insert(rest, p)
     end
   end
-  return rest
-end
-
----Its data leaves the disks as that of a moved replica does.
----@param topic string
-function Disks:drop_topic(topic)
-  for _, p in ipairs(self.partitions) do
-    if p.topic == topic then
-      self:follow{ topic = topic, partition = p.partition, replicas = {} }
-      self.by_name[p.name] = nil
-    end
-  end
-  self.partitions = without_topic(self.partitions, topic)
-  self.active = without_topic(self.active, topic)
+  self.active = rest
 end
 
 ---@param p veena.Stored

@@ -1,6 +1,6 @@
 -- Find the global variables that a policy reads, but that neither it nor the sandbox sets.
 --
--- In API 2 such a name is nil, so `m.tags.spot == yes` matches the members without the tag. API 1 raises an error.
+-- Such a name is nil, so `m.tags.spot == yes` matches the members without the tag.
 -- This reads the compiled code, and so also covers the branches that no trial reaches.
 
 local bytecode = require "veena.spec.bytecode"
@@ -54,10 +54,8 @@ function globals.list_unset(sources)
   ---@type veena.GlobalUses
   local uses = { reads = {}, is_set = { unpack = true } } -- Portable code has `table.unpack or unpack`.
   for _, file in ipairs(maps.sorted_keys(sources)) do
-    if sources[file]:gsub("^\xef\xbb\xbf", ""):find("^%s*%-%-!veena%s*2") then
-      for _, f in ipairs(bytecode.list_functions(sources[file])) do
-        add_uses(uses, file, f)
-      end
+    for _, f in ipairs(bytecode.list_functions(sources[file])) do
+      add_uses(uses, file, f)
     end
   end
   local unset = {}

@@ -1,10 +1,12 @@
--- Find the moves that the rules of a rebalance policy hold back, by going on without the rules where a run has ended.
+-- Find the moves that the rules of a rebalance policy or its cooldown hold back, by going on without those where a run
+-- has ended.
 --
 -- A simulation shows the present hour. Without this, a change that is reviewed outside a window for balancing would
 -- appear to move nothing.
 
 local controller = require "veena.spec.controller"
 local leader = require "veena.spec.leader"
+local veena = require "veena.spec"
 
 local held_moves = {}
 
@@ -17,13 +19,25 @@ local held_moves = {}
 ---@field converged boolean
 ---@field after? table the score
 
+---A policy that passes its own cooldown to the engine shows it only as an obstacle.
+---@type fun(run: veena.Run): boolean
+local function has_cooldown(run)
+  for _, obstacle in ipairs(run.report.obstacles or {}) do
+    if obstacle.name == "cooldown_s" then
+      return true
+    end
+  end
+  return (veena.params(run.policies.rebalance).cooldown_s or 0) ~= 0
+end
+
 ---Returns nil if the rules hold nothing back. The run stays unchanged.
 ---@param run veena.Run one that has come to rest
 ---@param limits veena.RunLimits
 ---@return veena.HeldMoves? held
 ---@return table? cluster after those moves
 function held_moves.find(run, limits)
-  if not controller.repair_params(run.policies.rebalance) then -- Only a policy with rules has those.
+  local has_rules = controller.repair_params(run.policies.rebalance) ~= nil
+  if not (has_rules or has_cooldown(run)) then
     return nil
   end
   local later = leader.start(run.policies, run.cluster)

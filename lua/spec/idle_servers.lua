@@ -14,7 +14,7 @@ local SAMPLE = "veena-sample"
 
 -- Logs a checksum of each goal's results. Each idle server is in the lists of members `copies` times.
 local PROBE = [[--!veena 2
-local model = require "engine.model"
+local model = require "engine.read.model"
 
 local TOPICS, MEMBERS = 24, 6
 local is_idle, copies = {}, 0
@@ -56,7 +56,7 @@ local function plan_nothing(cluster)
   for id in cluster.params.servers:gmatch("%S+") do
     is_idle[id] = true
   end
-  local plan, partitions = require("engine.goals").new_plan(cluster, "plan", {}, { adjust = adjust }), {}
+  local plan, partitions = require("engine.read.goals").new_plan(cluster, "plan", {}, { adjust = adjust }), {}
   for topic in cluster:topics() do
     partitions[#partitions + 1] = model.find(plan, topic.name, 0)
     if #partitions == TOPICS then

@@ -55,6 +55,9 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field unfinished? table<string, table> by TOPIC/PARTITION, the copies that ideal brokers leave to realistic ones
 ---@field sees_dead? boolean the liveness policy has a rule for dead members
 ---@field has_shard_times? boolean its workers take time to start and stop a shard
+---@field shard_fault_s? number when those last changed
+---@field shard_faults veena.ShardFault[]
+---@field is_crashed table<string, true> the workers that a shard has crashed, until they start again
 ---@field owed_moves integer how many of the moves that the last pass wanted have yet to start
 ---@field active_s number when a timeline with realistic brokers last had a change or an event
 ---@field report table
@@ -63,9 +66,16 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 local Run = setmetatable({}, Events)
 Run.__index = Run
 
+---@class veena.ShardFault
+---@field topic? string
+---@field partition? integer
+---@field member? string
+---@field how? "error"|"hang"|"crash"|"warmup"|"hold" the last is a replayed hang, which only a later event ends
+
 ---@class veena.ShardTimes
----@field start_s number from a shard's assignment until it runs
----@field stop_s number from the request to release a shard until its work has ended
+---@field start_s? number from a shard's assignment, or the end of its warm-up, until it runs
+---@field stop_s? number from the request to release a shard until its work has ended
+---@field warm_s? number the length of a warm-up; without it, the workers have none
 
 ---@class veena.RunLimits
 ---@field passes? integer
@@ -131,7 +141,8 @@ end
 ---@return veena.Run
 function leader.new(policies, cluster, progress)
   local run = { policies = {}, cluster = cluster, silent = {}, slow = {}, stalled = {}, departures = {}, paused = {},
-    owed_moves = 0, now_s = 0, fault_s = 0, active_s = 0, progress = progress or function() end,
+    shard_faults = {}, is_crashed = {}, owed_moves = 0, now_s = 0, fault_s = 0, active_s = 0,
+    progress = progress or function() end,
     report = { moves = {}, bytes = 0, unsized_moves = 0, leader_changes = 0, removed_replicas = 0, refused = {},
       passes = 0, converged = false, reason = "", verdicts = {}, reasons = {}, refused_verdicts = {} } }
   local given = leader.sort_by_kind(policies)
@@ -188,11 +199,28 @@ function Run:use(brokers)
   return self
 end
 
----Lets the workers take time to start and stop a shard. Otherwise each handover and each start takes one pass.
+---Lets the workers take time to warm up, start and stop a shard. Otherwise a handover or a start takes one pass.
 ---@param times veena.ShardTimes
 function Run:set_shard_times(times)
-  controller.set_shard_times(self.cluster, times.start_s, times.stop_s)
+  controller.set_shard_times(self.cluster, times.start_s or 0, times.stop_s or 0, times.warm_s or 0)
   self.has_shard_times = true
+  if times.warm_s then -- The workers declare their warm-up before the first plan.
+    controller.tick(self.cluster, { silent = self.silent })
+  end
+end
+
+---@param faults veena.ShardFault[]
+function Run:set_shard_faults(faults)
+  local reported = {}
+  for _, fault in ipairs(faults) do
+    if fault.how ~= "crash" then
+      table.insert(reported, fault)
+    end
+  end
+  controller.set_shard_faults(self.cluster, reported)
+  self.shard_faults = faults
+  self.shard_fault_s = self.now_s
+  self.fault_s = self.now_s
 end
 
 -- ---- the report ----
@@ -299,6 +327,12 @@ local function record_outcome(run, turn)
     end
     report.obstacles = turn.obstacles
   end
+  for _, wait in ipairs(turn.queue and turn.queue.waits or {}) do
+    if wait.code == "round" then
+      run.report.round = run.report.round or { reason = wait.reason, after_moves = #run.report.moves }
+      break
+    end
+  end
 end
 
 ---Runs the controllers until they have nothing left to do at this instant.
@@ -325,6 +359,11 @@ function Run:turn(options)
   end
   if self.brokers then
     self.brokers:follow(turn.touched)
+    for _, intent in ipairs(turn.intents) do
+      if intent.kind == "placement" and not intent.refused then -- Its entry lists several shards, and touches none.
+        self.brokers:follow{ intent }
+      end
+    end
     self.brokers.rule_rates = turn.copy_rates or self.brokers.rule_rates
   end
   if self.observe then
@@ -373,15 +412,55 @@ local function until_retry_s(run)
   return least
 end
 
+---Returns the workers that own a shard which ends their process.
+---@type fun(run: veena.Run): string[]
+local function list_doomed_workers(run)
+  local ids = {}
+  for _, fault in ipairs(run.shard_faults) do
+    for topic in run.cluster:topics() do
+      local is_hit = fault.how == "crash" and (fault.topic or topic.name) == topic.name
+      for _, a in ipairs(is_hit and run.cluster:assignments(topic.name) or {}) do
+        if a.owner_id ~= "" and (fault.partition or a.partition) == a.partition
+          and (fault.member or a.owner_id) == a.owner_id then
+          table.insert(ids, a.owner_id)
+        end
+      end
+    end
+  end
+  return ids
+end
+
+---A worker keeps its id here, so its next process can register only once the lease of the last has run out.
+---@type fun(run: veena.Run)
+local function crash_workers(run)
+  for _, m in ipairs(next(run.is_crashed) and run.cluster:members() or {}) do
+    if run.is_crashed[m.id] and m.status ~= "alive" then
+      run.is_crashed[m.id] = nil
+      run:apply_events{ alive = { m.id } }
+    end
+  end
+  for _, id in ipairs(list_doomed_workers(run)) do
+    if not run.is_crashed[id] then
+      run.is_crashed[id] = true
+      table.insert(run.silent, id)
+      if run.brokers then
+        run.brokers:set_down(id, true)
+      end
+    end
+  end
+end
+
 local function tick(run, seconds, completes)
   run:elect_server()
   run.now_s = run.now_s + seconds
   if run.brokers then
     run.brokers:elapse(seconds, next(run.slow) and run.slow, controller.tick)
-    run.report.seconds = run.report.seconds + seconds
   else
     controller.tick(run.cluster, { seconds = seconds, silent = run.silent, slow = run.slow, stalled = run.stalled,
       complete = completes, unfinished = run.unfinished })
+  end
+  if run.report.seconds then
+    run.report.seconds = run.report.seconds + seconds
   end
 end
 
@@ -392,10 +471,13 @@ function Run:advance(seconds)
   local left, completes = seconds, true
   repeat
     local step, age_s = math.min(left, math.max(1, until_retry_s(self) + 1)), self.now_s - self.fault_s
-    if awaits_verdict(self) and not is_late(self) then
+    if self.shard_faults[1] or self.shard_fault_s and self.now_s - self.shard_fault_s < EXACT_S then
+      step = math.min(step, 1)
+    elseif awaits_verdict(self) and not is_late(self) then
       step = math.min(step, age_s < EXACT_S and 1 or age_s // 20)
     end
     tick(self, step, completes)
+    crash_workers(self)
     left, completes = left - step, false
     if self:turn().has_changed then
       return true
@@ -472,12 +554,16 @@ end
 ---Workers respond to a change at once, and the leader plans again as soon as a shard has started or stopped.
 ---@param run veena.Run
 ---@param idle integer
----@return number seconds until the next pass
-local function pace_shards(run, _, _, idle)
+---@return number? seconds until the next pass; nil if the fleet is at rest
+local function pace_shards(run, limits, turn, idle)
   if idle == 0 then
     return HEARTBEAT_S
   end
-  return math.max(HEARTBEAT_S, math.min(PASS_S, controller.next_shard_s(run.cluster) or PASS_S))
+  local next_s = controller.next_shard_s(run.cluster)
+  if not (next_s or limits.run_s) then
+    return pace_ideal(run, limits, turn, idle)
+  end
+  return math.max(HEARTBEAT_S, math.min(PASS_S, next_s or PASS_S))
 end
 
 local function default_quiet_s(run)
@@ -513,7 +599,9 @@ function Run:settle(limits)
       decided = true
     end
     idle = (turn.has_changed or decided) and 0 or idle + 1
-    local is_busy, step = idle == 0 or brokers and brokers:next_copy_s(), pace(self, limits, turn, idle)
+    local is_busy = idle == 0 or brokers and brokers:next_copy_s()
+      or self.has_shard_times and controller.next_shard_s(self.cluster)
+    local step = pace(self, limits, turn, idle)
     if step and not (is_busy or limits.run_s) and step > until_retry_s(self) then
       return is_settled(0)
     end

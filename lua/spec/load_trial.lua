@@ -2,15 +2,14 @@
 
 local dice = require "veena.spec.dice"
 local leader = require "veena.spec.leader"
-local legacy = require "veena.spec.legacy_warnings"
+local plural = require "veena.spec.plural"
 local veena = require "veena.spec"
-local warnings = require "veena.spec.warnings"
 
 local load_trial = {}
 
 load_trial.PROPERTIES = {
   disks = "no move fills a disk above max_disk, although reports are late or missing",
-  rest = "a steady fleet comes to rest, although reports are noisy",
+  rest = "a steady fleet comes to rest, although its load has noise, bursts and pauses",
   goals = "no goal undoes an earlier one",
 }
 
@@ -92,17 +91,11 @@ function Trial:fail(property, text, ...)
   end
 end
 
--- Notes the goals that have planned changes. The engine of 0.3.0 names them only in its log.
+-- Notes the goals that have planned changes.
 ---@param turn veena.Turn
 function Trial:observe(turn)
-  if turn.state then
-    local names = turn.planned_by or {}
-    table.move(names, 1, #names, #self.planners + 1, self.planners)
-    return
-  end
-  for _, line in ipairs(turn.logs) do
-    self.planners[#self.planners + 1] = legacy.find_planning_goal(line)
-  end
+  local names = turn.planned_by or {}
+  table.move(names, 1, #names, #self.planners + 1, self.planners)
 end
 
 ---@param limits veena.RunLimits
@@ -111,12 +104,6 @@ function Trial:run(limits)
   local run = leader.new(self.policies, self.brokers.cluster):use(self.brokers)
   function run.observe(turn) self:observe(turn) end
   run.report.converged = run:settle(limits)
-  -- An adapter warns about a change that an earlier goal rejects.
-  for _, warning in ipairs(warnings.read(veena.inspect(run.policies.rebalance))) do
-    if warning.code == "goal_undone" then
-      self:fail("goals", "%s", warning.message)
-    end
-  end
   for _, o in ipairs(run.report.overfills) do
     if not o.is_repair or o.disk > 1 then
       self:fail("disks", "the move of %s/%d fills %s to %.0f%%%s", o.topic, o.partition, o.member, 100 * o.disk,
@@ -133,8 +120,8 @@ function Trial:fail_restless(report)
     local name = self.planners[i]
     names[#names + 1], seen[name] = not seen[name] and name or nil, true
   end
-  local text = ("%d moves and %d leader changes in %d minutes, and no end"):format(#report.moves, report.leader_changes,
-    report.seconds // 60)
+  local text = ("%s and %s in %d minutes, and no end"):format(plural(#report.moves, "move"),
+    plural(report.leader_changes, "leader change"), report.seconds // 60)
   if #names > 1 then
     self:fail("goals", "the goals %s take turns: %s", table.concat(names, " and "), text)
   end
@@ -173,7 +160,7 @@ function load_trial.run(policies, seed, hints, wanted)
   local ok, fault = pcall(function()
     local description, limit = describe_fleet(d, policies, hints), veena.params(policies.placement).max_disk
     t.brokers = veena.brokers(veena.cluster(description), { seed = seed & 0xffffffff, copy_rate = 0.5 * GB, late_s = 20,
-      loss = 0.1, noise = 0.1, size_noise = 0.01, stall = 0.05, stall_s = 200,
+      loss = 0.1, noise = 0.1, size_noise = 0.01, burst = 2, pause_s = 30, stall = 0.05, stall_s = 200,
       max_disk = math.min(1, (math.type(limit) and limit > 0 and limit or 0.85) + 0.01) })
     t:play(d, description.members)
   end)

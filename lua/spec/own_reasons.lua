@@ -1,5 +1,5 @@
--- Reads the reason of a rebalance policy that reports no outcome: one of a user's own, or one that runs on the engine
--- of 0.3.0. Today's engine reports its outcome as codes, so nothing else should look at the words of a reason.
+-- Reads the reason of a rebalance policy that reports no outcome, because it does not call the engine.
+-- The engine reports its outcome as codes, so nothing else should look at the words of a reason.
 
 local own_reasons = {}
 

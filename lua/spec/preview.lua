@@ -30,6 +30,17 @@ local function is_string_list(value)
   return true
 end
 
+---@param tags any
+local function validate_tags(tags)
+  local is_valid = type(tags) == "table"
+  for name, value in pairs(is_valid and tags or {}) do
+    is_valid = is_valid and type(name) == "string" and type(value) == "string"
+  end
+  if not is_valid then
+    error("simulate.tags: expected a string for each tag", 0)
+  end
+end
+
 ---@param scenario table
 local function validate(scenario)
   for name, value in pairs(scenario) do
@@ -37,10 +48,12 @@ local function validate(scenario)
       if math.type(value) ~= "integer" or value < 0 or value > ADD_MAX then
         error(("simulate.add: must be 0 to %d"):format(ADD_MAX), 0)
       end
+    elseif name == "tags" then
+      validate_tags(value)
     elseif LABEL_FIELDS[name] then
       labels.validate(name, value)
     elseif not MEMBER_LISTS[name] then
-      error(("simulate: unknown field '%s'; expected add, drain, fail, stop, restart, labels or topic_labels")
+      error(("simulate: unknown field '%s'; expected add, tags, drain, fail, stop, restart, labels or topic_labels")
         :format(name), 0)
     elseif not is_string_list(value) then
       error(("simulate.%s: expected a list of member ids or TAG=VALUE"):format(name), 0)
@@ -99,7 +112,11 @@ function preview.simulate(policies, c, scenario, groups)
   validate(scenario)
   scenario.deadline_ms = veena.now_ms() + REBALANCE_MS
   c = prepare(c)
-  local report = workers.simulate(policies, c, groups, scenario)
+  local report, final = workers.simulate(policies, c, groups, scenario)
+  for _, id in ipairs(report.added) do
+    report.added_tags = report.added_tags or {}
+    report.added_tags[id] = (final:member(id) or {}).tags
+  end
   shorten(report)
   for _, part in ipairs(report.workers or {}) do
     shorten(part)
@@ -111,14 +128,17 @@ end
 local function validate_change(change)
   for name, value in pairs(change) do
     local is_valid = name == "resume" and type(value) == "string" and veena.kinds[value] ~= nil
-    if name == "cordoned" and type(value) == "table" then
+    if name == "ends_maintenance" then
+      is_valid = is_string_list(value)
+    elseif name == "cordoned" and type(value) == "table" then
       is_valid = true
       for id, is_cordoned in pairs(value) do
         is_valid = is_valid and type(id) == "string" and type(is_cordoned) == "boolean"
       end
     end
     if not is_valid then
-      error("side_effects: expected `cordoned` with true or false by member id, or `resume` with a policy kind", 0)
+      error("side_effects: expected `cordoned` with true or false by member id, `ends_maintenance` with member " ..
+        "ids, or `resume` with a policy kind", 0)
     end
   end
 end
@@ -127,13 +147,15 @@ end
 ---@param c table cluster
 ---@param change veena.StateChange
 ---@param groups table[] the test clusters of the workers
+---@param is_rebalance_paused boolean
 ---@return table report
-function preview.side_effects(policies, c, change, groups)
+function preview.side_effects(policies, c, change, groups, is_rebalance_paused)
   validate_change(change)
+  local is_put_off = change.resume ~= "rebalance" and is_rebalance_paused
   local deadline_ms = veena.now_ms() + 2 * REBALANCE_MS -- Each run may take half of the time that is left.
   local found = side_effects.find(policies, prepare(c), groups, change, deadline_ms)
   return { moves = json_list(found.moves, LISTED_MAX), move_count = #found.moves, complete = found.is_complete,
-    leader_changes = found.leader_changes }
+    leader_changes = found.leader_changes, effects = json_list(side_effects.describe(found, is_put_off)) }
 end
 
 return preview

@@ -65,11 +65,25 @@ end
 ---@param incident veena.Incident
 local function play(fleet, incident)
   fleet.outcome:watch(fleet.timeline.run, fleet.start_s, fleet.group ~= nil)
+  local own = {}
+  local last_events = {}
   for _, event in ipairs(incident.events) do
     if events.concerns(event, fleet.group) then
-      advance_to(fleet, event.at_s)
-      events.apply(fleet, event)
-      fleet.outcome:sample()
+      table.insert(own, event)
+      if event.member then
+        last_events[event.member] = event
+      end
+    end
+  end
+  for _, event in ipairs(events.backdate_hangs(own)) do
+    advance_to(fleet, event.at_s)
+    events.apply(fleet, event)
+    fleet.outcome:sample()
+    if last_events[event.member] == event then
+      last_events[event.member] = nil
+    end
+    if fleet.group then
+      events.forget_ended_workers(fleet, last_events)
     end
   end
   advance_to(fleet, incident.duration_s)

@@ -37,6 +37,7 @@ local events = {}
 
 events.KINDS = { "layout", "placement", "rebalance", "liveness", "failover" }
 
+local HANG_LEAD_S = 2
 local OF_EVERY_FLEET = { set = true, push = true, pause = true, resume = true }
 local IGNORE_EVERY_RISK = 0xffffffff -- The operator's request was granted.
 
@@ -52,7 +53,7 @@ function events.load_policy(kind, text)
   if not text then
     return veena.shipped(kind)
   end
-  return veena.policy{ source = text.source, name = kind .. ".lua", lib = text.lib, engine = text.engine,
+  return veena.policy{ source = text.source, name = kind .. ".lua", lib = text.lib,
     params = text.params, tolerates_errors = true }
 end
 
@@ -104,6 +105,57 @@ function handlers.leave(fleet, event)
   if not fleet.timeline.run.departures[event.member] then
     fleet.timeline:stop(event.member)
   end
+end
+
+---A server forgets a worker that has left or expired. A test cluster keeps it as a dead member, which every later step
+---would visit, so the cost of a replay would grow with the square of the restarts.
+---@param fleet veena.ReplayedFleet
+---@param is_awaited table<string, any> the workers that later events name
+function events.forget_ended_workers(fleet, is_awaited)
+  local run = fleet.timeline.run
+  for _, worker in ipairs(run.cluster:members{ status = "dead" }) do
+    if not is_awaited[worker.id] and not submit(fleet, "member lost", { id = worker.id }) then
+      run:forget(worker.id)
+    end
+  end
+end
+
+---The shard's worker releases it with an error. With `from`, only that worker does.
+---@param fleet veena.ReplayedFleet
+---@param event veena.IncidentEvent
+---@return string? problem
+function handlers.shard_failure(fleet, event)
+  local timeline = fleet.timeline
+  local owner = timeline:shard(event.topic, event.partition).owner
+  if not owner or owner ~= (event.from or owner) then
+    return "the shard is not on that worker"
+  end
+  local hangs = timeline.run.shard_faults
+  timeline:fail{ topic = event.topic, partition = event.partition }
+  timeline.run:apply_events{}
+  timeline.run:set_shard_faults(hangs)
+  timeline.run:turn()
+end
+
+---The shard does not finish a start on the worker `from`.
+---@param fleet veena.ReplayedFleet
+---@param event veena.IncidentEvent
+function handlers.shard_hang(fleet, event)
+  local run = fleet.timeline.run
+  local hang = { topic = event.topic, partition = event.partition, member = event.from, how = "hold" }
+  run:set_shard_faults{ hang, table.unpack(run.shard_faults) }
+end
+
+---@param fleet veena.ReplayedFleet
+---@param event veena.IncidentEvent
+function handlers.end_shard_hang(fleet, event)
+  local others = {}
+  for _, hang in ipairs(fleet.timeline.run.shard_faults) do
+    if hang.topic ~= event.topic or hang.partition ~= event.partition then
+      table.insert(others, hang)
+    end
+  end
+  fleet.timeline.run:set_shard_faults(others)
 end
 
 ---@param fleet veena.ReplayedFleet
@@ -332,6 +384,26 @@ end
 ---@return boolean
 function events.concerns(event, group)
   return OF_EVERY_FLEET[event.event] or event.group == group
+end
+
+---Returns the events in the order in which they take effect. A hang is noticed `for_s` after its start, and must be in
+---place a moment before that.
+---@param list veena.IncidentEvent[]
+---@return veena.IncidentEvent[]
+function events.backdate_hangs(list)
+  local ordered = {}
+  for _, event in ipairs(list) do
+    local position = #ordered + 1
+    if event.event == "shard_hang" then
+      event = { event = event.event, group = event.group, topic = event.topic, partition = event.partition,
+        from = event.from, at_s = math.max(0, event.at_s - (event.for_s or 0) - HANG_LEAD_S) }
+      while position > 1 and ordered[position - 1].at_s > event.at_s do
+        position = position - 1
+      end
+    end
+    table.insert(ordered, position, event)
+  end
+  return ordered
 end
 
 ---Returns the members that are already silent at the start. They keep the age of their last heartbeat.

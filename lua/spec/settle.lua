@@ -7,6 +7,7 @@
 
 local controller = require "veena.spec.controller"
 local leader = require "veena.spec.leader"
+local plural = require "veena.spec.plural"
 local veena = require "veena.spec"
 
 local PASS_S = 10 -- for the controllers' own timers, such as that of a handover
@@ -55,5 +56,5 @@ return function(policies, c, options)
     end
     controller.tick(run.cluster, { complete = true, silent = silent })
   end
-  error(("not settled after %d passes and %d moves"):format(limit, #moves), 0)
+  error(("not settled after %d passes and %s"):format(limit, plural(#moves, "move")), 0)
 end

@@ -2,11 +2,15 @@
 -- on a copy of the cluster's state, and the leader runs it for the dashboard.
 
 local controller = require "veena.spec.controller"
+local format_bytes = require "veena.spec.format_bytes"
 local labels = require "veena.spec.labels"
+local plural = require "veena.spec.plural"
 local veena = require "veena.spec"
 local workers = require "veena.spec.workers"
 
 local side_effects = {}
+
+local MOVES_SHOWN = 5
 
 ---@class veena.StateChange
 ---@field settings? table<string, number|string>
@@ -194,6 +198,74 @@ function side_effects.find(policies, brokers, groups, change, deadline_ms)
     total.is_complete = total.is_complete and found.is_complete
   end
   return total
+end
+
+---@param move veena.CausedMove
+---@return string
+local function describe_move(move)
+  if not move.from then
+    return ("%s/%d to %s"):format(move.topic, move.partition, move.to)
+  end
+  return ("%s/%d from %s to %s"):format(move.topic, move.partition, move.from, move.to)
+end
+
+---@param found veena.SideEffects
+---@param is_put_off boolean the rebalance is paused
+---@return string such as "this change moves 7 replicas (2 GiB): t/0 from b1 to b3, ..."
+local function describe_moves(found, is_put_off)
+  local counts = { replica = 0, shard = 0 }
+  local bytes = 0
+  local examples = {}
+  for i, move in ipairs(found.moves) do
+    if move.is_shard then
+      counts.shard = counts.shard + 1
+    else
+      counts.replica = counts.replica + 1
+      bytes = bytes + (move.bytes or 0)
+    end
+    if i <= MOVES_SHOWN then
+      examples[i] = describe_move(move)
+    end
+  end
+  local parts = {}
+  for _, noun in ipairs{ "replica", "shard" } do
+    if counts[noun] > 0 then
+      table.insert(parts, plural(counts[noun], noun))
+    end
+  end
+  if bytes > 0 then
+    parts[1] = ("%s (%s)"):format(parts[1], format_bytes(bytes))
+  end
+  if #found.moves > MOVES_SHOWN then
+    table.insert(examples, "...")
+  end
+  local amount = table.concat(parts, " and ")
+  if not found.is_complete then
+    amount = "at least " .. amount
+  end
+  if is_put_off then
+    amount = amount .. " once the rebalance resumes"
+  end
+  return ("this change moves %s: %s"):format(amount, table.concat(examples, ", "))
+end
+
+---Returns the sentences that the commands and the dashboard show.
+---@param found veena.SideEffects
+---@param is_put_off boolean the rebalance is paused
+---@return { code: string, message: string }[]
+function side_effects.describe(found, is_put_off)
+  local effects = {}
+  if found.moves[1] then
+    table.insert(effects, { code = "moves", message = describe_moves(found, is_put_off) })
+  elseif not found.is_complete then
+    return { { code = "not_reviewed", message = "could not check which replicas would move: the simulation did not " ..
+      "come to rest in time; `veena simulate` has no time limit" } }
+  end
+  if found.leader_changes > 0 then
+    local message = ("this change gives %d of the partitions another leader"):format(found.leader_changes)
+    table.insert(effects, { code = "leader_changes", message = message })
+  end
+  return effects
 end
 
 return side_effects

@@ -20,6 +20,7 @@ local veena = require "veena.spec"
 ---@field restart? string[] members that shut down cleanly, and start again
 ---@field down_s? number for how long they are down
 ---@field wait_s? number time that passes before the rebalance starts
+---@field warm_s? number the time that workers take to warm a shard up
 ---@field brokers? veena.BrokerOptions realistic brokers instead of ideal ones
 ---@field mute? string[] members that send no load report; needs `brokers`
 ---@field run_s? number time for which the policies run even if nothing moves; needs `brokers`
@@ -31,7 +32,8 @@ local veena = require "veena.spec"
 
 local FIELDS = { add = true, tags = true, drain = true, fail = true, wait_s = true, passes = true, progress = true,
   deadline_ms = true, brokers = true, mute = true, run_s = true, slow = true, crash = true, stop = true,
-  restart = true, down_s = true, labels = true, topic_labels = true, skips_scores = true, paused = true }
+  restart = true, down_s = true, labels = true, topic_labels = true, skips_scores = true, paused = true,
+  warm_s = true }
 local DOWN_S = 10
 
 ---Each new member is an empty twin of a member in the site that has the fewest.
@@ -116,9 +118,13 @@ end
 ---Lets time pass without the rebalance.
 ---@param run veena.Run
 ---@param seconds number
-local function wait(run, seconds)
+---@param after_first_turn? false|fun()
+local function wait(run, seconds, after_first_turn)
   local stop = run.now_s + seconds
   run:turn()
+  if after_first_turn then
+    after_first_turn()
+  end
   repeat
     run:advance(stop - run.now_s)
   until run.now_s >= stop
@@ -247,6 +253,10 @@ return function(policies, c, scenario)
   if scenario.paused then
     run.paused[scenario.paused] = true
   end
+  if scenario.warm_s and c:returning() then
+    run:set_shard_times{ warm_s = scenario.warm_s }
+    report.seconds = 0
+  end
   for _, id in ipairs(selected.slow) do
     run.slow[id] = nil
     table.insert(run.slow, id)
@@ -271,6 +281,7 @@ return function(policies, c, scenario)
   if scenario.brokers then
     run:use(new_brokers(run, scenario))
   end
+  local outage -- The score before any dead member's replicas are rebuilt.
   if report.quorum then
     if selected.stop[1] then
       run:apply_events{ stopped = selected.stop }
@@ -278,7 +289,10 @@ return function(policies, c, scenario)
     if selected.restart[1] then
       restart_members(run, selected.restart, scenario, site_tag)
     end
-    wait(run, scenario.wait_s or 0)
+    local is_outage_scored = (selected.fail[1] or selected.stop[1]) and not scenario.skips_scores
+    wait(run, scenario.wait_s or 0, is_outage_scored and function()
+      outage = score(run, run.cluster, site_tag)
+    end)
     local delay_s = remaining_delay_s(run.cluster, selected.crash)
     if delay_s > 0 and not scenario.run_s then
       wait(run, delay_s)
@@ -287,6 +301,9 @@ return function(policies, c, scenario)
   end
   if not scenario.skips_scores then
     report.after = score(run, run.cluster, site_tag)
+    if outage and outage.below_min_in_sync > report.after.below_min_in_sync then
+      report.during = report.during or outage
+    end
     for _, row in ipairs(run.brokers and report.after.members or {}) do
       row.disk, row.peak_disk = run.brokers:disk(row.id)
     end
@@ -296,6 +313,7 @@ return function(policies, c, scenario)
     if held then
       held.after = score(run, later, site_tag)
       report.held = held
+      report.converged = false
       return report, run.cluster, later
     end
   end

@@ -157,6 +157,60 @@ function Timeline:set_load(topic, partition, stats)
   return self
 end
 
+local WAYS_TO_FAIL = { error = true, hang = true, crash = true, warmup = true }
+local FAULT_FIELDS = { topic = "string", partition = "number", member = "string", how = "string" }
+
+---The shards that match all of the given fields fail from now on.
+---@param fault veena.ShardFault
+---@return veena.Timeline
+function Timeline:fail(fault)
+  if type(fault) ~= "table" or not self.cluster:returning() then
+    error('timeline: fail needs a cluster of workers and a table, as in t:fail{ topic = "jobs", partition = 3 }', 2)
+  end
+  for field, value in pairs(fault) do
+    if type(value) ~= FAULT_FIELDS[field] then
+      error(("timeline: fail has a wrong field '%s'; expected topic, partition, member or how"):format(field), 2)
+    end
+  end
+  if not WAYS_TO_FAIL[fault.how or "error"] then
+    error('timeline: `how` must be "error", "hang", "crash" or "warmup"', 2)
+  elseif fault.how == "warmup" and not self.run.has_shard_times then
+    error("timeline: the workers have no warm-up; pass { warm_s = 15 } as the third argument of veena.timeline", 2)
+  elseif fault.member and not self.cluster:member(fault.member) then
+    error(("timeline: no member '%s'"):format(fault.member), 2)
+  elseif fault.topic and not self.cluster:topic(fault.topic) then
+    error(("timeline: no topic '%s'"):format(fault.topic), 2)
+  end
+  local run = place_first(self.run)
+  local faults = { fault, table.unpack(run.shard_faults) }
+  run:set_shard_faults(faults)
+  return self
+end
+
+---Ends all faults that `fail` has begun.
+---@return veena.Timeline
+function Timeline:fix()
+  self.run:set_shard_faults{}
+  return self
+end
+
+---@param topic string
+---@param partition integer
+---@return table see spec.Standing
+function Timeline:shard(topic, partition)
+  local found = type(topic) == "string" and self.cluster:topic(topic)
+  if not found or math.type(partition) ~= "integer" or partition < 0 or partition >= found.partitions then
+    error(("timeline: no shard %s/%s"):format(topic, partition), 2)
+  end
+  return controller.read_shard(self.cluster, topic, partition)
+end
+
+---@param id string
+---@return table see spec.Standing
+function Timeline:worker(id)
+  return controller.read_worker(self.cluster, id) or error(("timeline: no member '%s'"):format(id), 2)
+end
+
 ---Ends all faults of the member, and starts it if it has stopped. A worker's drain ends too.
 ---@param id string
 ---@param ... nil a further argument is an error
@@ -190,8 +244,8 @@ end
 
 ---@param policies? table<string, userdata> by kind; the built-in policy replaces a missing one
 ---@param c table cluster; it stays unchanged
----@param options? { brokers: veena.BrokerOptions?, silent: table? } `brokers` makes them realistic; `silent` is for
----a replay
+---@param options? { brokers: veena.BrokerOptions?, warm_s: number?, silent: table? } `brokers` makes them realistic,
+---`warm_s` gives workers a warm-up, and `silent` is for a replay
 ---@return veena.Timeline
 return function(policies, c, options)
   if type(policies or {}) ~= "table" or c == nil then
@@ -209,6 +263,9 @@ return function(policies, c, options)
       brokers:set_down(id, true)
     end
     run:use(brokers)
+  end
+  if type(options) == "table" and options.warm_s then
+    run:set_shard_times{ warm_s = options.warm_s }
   end
   return setmetatable({ run = run, cluster = run.cluster, report = run.report }, Timeline)
 end

@@ -1,9 +1,7 @@
 -- The warnings of a push, a trial or a check, as records with a code.
 --
 -- Code that depends on the kind of a warning reads its code and fields, and never its message. A response lists the
--- records in `warning_details`. Its `warnings` has only the messages, and is what released commands read.
-
-local legacy = require "veena.spec.legacy_warnings"
+-- records in `warning_details`. Its `warnings` has only the messages.
 
 local warnings = {}
 
@@ -77,7 +75,6 @@ warnings.CODES = {
   accepts_nil = { is_from_sandbox = true, is_advisory = true },
   slow_rule = { is_from_sandbox = true, is_advisory = true, is_about_cluster = true },
   hook_failed = { is_from_sandbox = true },
-  goal_undone = { is_from_sandbox = true },
   unused_parameter = { is_from_sandbox = true, is_advisory = true },
   unknown_metric = { is_from_sandbox = true, is_about_cluster = true },
   unknown_tag = { is_from_sandbox = true, is_about_cluster = true },
@@ -90,10 +87,9 @@ warnings.CODES = {
   parameter = {},
   split_module = {},
   unused_goal_part = {},
-  unused_module = {},
   verdict_held = {},
   verdict_missing = {},
-  other = {}, -- from a policy's own `veena.warn`, or from a server that sends no codes
+  other = {}, -- from a policy's own `veena.warn`
 }
 
 local function fill(template, fields)
@@ -125,13 +121,6 @@ function warnings.add(list, code, messages)
   end
 end
 
----Returns the warning for a message that has come without a code.
----@param message string
----@return veena.Warning
-function warnings.from_message(message)
-  return warnings.new(legacy.parse(message))
-end
-
 ---Returns the warning's line for accepted-warnings.txt if its code has one, and otherwise its message.
 ---@param warning veena.Warning
 ---@return string
@@ -161,19 +150,11 @@ end
 ---@param result veena.HasWarnings?
 ---@return veena.Warning[]
 function warnings.read(result)
-  if not result then
-    return {}
-  elseif result.warning_details then
-    return table.move(result.warning_details, 1, #result.warning_details, 1, {})
-  end
-  local list = {}
-  for i, message in ipairs(result.warnings or {}) do
-    list[i] = warnings.from_message(message)
-  end
-  return list
+  local details = result and result.warning_details or {}
+  return table.move(details, 1, #details, 1, {})
 end
 
----Appends the warnings to a result, each only once. Released commands count every entry of `warnings` for --strict, so
+---Appends the warnings to a result, each only once. A client may count every entry of `warnings` as a failure, so
 ---an advisory warning is only in `warning_details`.
 ---@param result veena.HasWarnings with an empty list in `warnings`
 ---@param list veena.Warning[]
@@ -200,7 +181,7 @@ local function from_sandbox(line)
   if about and about.is_from_sandbox then
     return warnings.new(fields.code, fields)
   end
-  return warnings.from_message(fields.message)
+  return warnings.new("other", { message = fields.message })
 end
 
 ---Does the same for the lines that a policy's runs have left; see `struct sandbox_context` for their form.

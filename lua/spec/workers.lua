@@ -203,7 +203,7 @@ function workers.simulate(policies, brokers, groups, scenario)
   local scenarios = {}
   for i = 1, #groups do
     scenarios[i] = { drain = {}, fail = {}, stop = {}, restart = {}, down_s = scenario.down_s,
-      passes = scenario.passes, wait_s = scenario.wait_s, deadline_ms = scenario.deadline_ms }
+      passes = scenario.passes, wait_s = scenario.wait_s, warm_s = scenario.warm_s, deadline_ms = scenario.deadline_ms }
   end
   for _, field in ipairs{ "drain", "fail", "stop", "restart" } do
     scenario[field] = scenario[field] and share_selectors(scenario[field], brokers, groups, scenarios, field)

@@ -48,6 +48,7 @@ local lease_until, lease_s, alive_until = 0, 0, 0
 local supervisor ---@type { handle: any, send: fun(message: table), pipe: any }?
 local silent_checks = 0 -- since the supervisor's last message. A time would also pass while the worker is frozen.
 local exited = loop.signal()
+local scratch_directory ---@type string?
 
 ---@param command string[]
 ---@param grace number seconds from SIGTERM to SIGKILL, as far as the lease allows
@@ -61,7 +62,7 @@ end
 
 local function send_deadlines()
   if supervisor then
-    supervisor.send{ grace_s = grace_s,
+    supervisor.send{ grace_s = grace_s, scratch_directory = scratch_directory,
       deadlines = { leased = deadline(lease_until), unleased = deadline(alive_until) } }
   end
 end
@@ -153,6 +154,13 @@ end
 ---@param length_s number
 function commands.set_lease(ends, length_s)
   lease_until, lease_s, alive_until = ends, length_s, loop.now() + length_s
+  send_deadlines()
+end
+
+-- The supervisor removes it after the last command, even if the worker was killed.
+---@param directory string?
+function commands.remove_at_exit(directory)
+  scratch_directory = directory
   send_deadlines()
 end
 

@@ -17,6 +17,8 @@ local waiting = {} ---@type table<any, fun(message: table)> the callers that wai
 local requested = loop.signal()
 local warnings = {} ---@type string[] for the next message to the callers
 local is_requested, is_cancelled = false, false
+local paused_topic ---@type string? a topic of this worker that has grown, and whose shards cannot start yet
+local has_paused = false -- since the restarts began
 
 function reload.listen()
   descriptor, listen_problem = reload_socket.listen()
@@ -31,6 +33,12 @@ end
 -- Fails the current reload and all later ones, because the worker is leaving.
 function reload.cancel()
   is_cancelled = true
+end
+
+---@param topic string?
+function reload.note_paused(topic)
+  paused_topic = topic
+  has_paused = has_paused or topic ~= nil
 end
 
 local function new_result(shard)
@@ -61,6 +69,7 @@ end
 -- Restarts the last shard of the list. A shard that moves away meanwhile needs no restart.
 ---@param begun worker.Shard[]
 ---@return string? failure
+---@return boolean? is_untouched the shard's old command still runs
 local function restart(begun)
   local shard = begun[#begun]
   local stopped ---@type worker.Command?
@@ -75,9 +84,16 @@ local function restart(begun)
     elseif not commands.has_lease() then
       return "the worker has no lease"
     elseif shard.command and shard.generation < shards.generation then
-      shard.is_reloading = shard.is_reloading or shard.state == "running"
-      stopped = shard.command
-      commands.stop(shard.command, "reload")
+      local warmup = shards.warm_up(shard)
+      if warmup and warmup.failure then
+        return ("the warm-up of %s failed: %s"):format(shard.name, warmup.failure), true
+      elseif warmup and not warmup.is_done and is_requested then -- It may hang, and that may be the rollback.
+        return ("another reload was requested during the warm-up of %s"):format(shard.name), true
+      elseif not warmup or warmup.is_done then
+        shard.is_reloading = shard.is_reloading or shard.state == "running"
+        stopped = shard.command
+        commands.stop(shard.command, "reload")
+      end
     end
     loop.sleep(POLL_S)
   end
@@ -100,14 +116,43 @@ local function restart_all(tell)
   api.log("reloading: restarting the commands one at a time")
   for _, shard in ipairs(list) do
     table.insert(begun, shard)
-    local failure = restart(begun)
+    local failure, is_untouched = restart(begun)
     if failure then
-      return ("%s; %d of %d shards were not restarted"):format(failure, #list - #begun, #list)
+      shards.discard_warmup(shard) -- It belongs to the release that has failed.
+      local left = #list - #begun + (is_untouched and 1 or 0)
+      return ("%s; %d of %d shards were not restarted"):format(failure, left, #list)
     elseif shards.is_kept(shard) then
       tell{ restarted = shard.name }
     end
   end
   return find_obstacle(begun)
+end
+
+-- A paused shard does not run, so it cannot show that a release is bad. A pause that begins during the restarts takes
+-- their shards away, and so they are repeated.
+---@param tell fun(message: table)
+---@return string? failure
+local function restart_outside_pauses(tell)
+  local failure
+  repeat
+    if paused_topic then
+      local notice = ("the reload waits until %s, which has grown, is no longer paused"):format(paused_topic)
+      api.log("%s", notice)
+      table.insert(warnings, notice)
+      tell{}
+    end
+    while paused_topic do
+      if is_cancelled then
+        return "the worker is leaving"
+      elseif not commands.has_lease() then
+        return "the worker has no lease"
+      end
+      loop.sleep(POLL_S)
+    end
+    has_paused = false
+    failure = restart_all(tell)
+  until failure or not has_paused
+  return failure
 end
 
 -- After a failure, later starts use the previous release again, so that the bad one spreads no further.
@@ -121,7 +166,7 @@ local function switch_release(tell)
   elseif directory.current ~= previous then
     api.log("commands now start in %s", directory.current)
   end
-  local failure = restart_all(tell)
+  local failure = restart_outside_pauses(tell)
   if failure and directory.current ~= previous then
     api.log("commands start in %s again", previous or "the worker's own directory")
     directory.current = previous

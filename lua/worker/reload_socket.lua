@@ -2,8 +2,7 @@
 --
 -- The socket only reports. A reload is requested with SIGUSR2, so the kernel decides who may do that. The worker sends
 -- { is_listening } at once. For the first reload that begins after that, it sends { restarted = SHARD } for each shard,
--- and then { is_done, failure? }. Both can have a list of `warnings`; a caller of 0.7.0 would take a message of their
--- own for the last.
+-- and then { is_done, failure? }. Both can have a list of `warnings`.
 
 local channel = require "veena.worker.channel"
 local process = require "veena.process"
@@ -73,7 +72,7 @@ function reload_socket.call(pid, on_restarted, on_warning)
     return code == "ESRCH" and ("no process has the id %d"):format(pid)
       or ("cannot signal process %d: %s"):format(pid, problem)
   end
-  -- SIGUSR2 would kill any other process, and also a worker of an earlier release.
+  -- SIGUSR2 would kill any other process.
   local descriptor = process.abstract_socket(name_of(pid), "connect")
   local peer = descriptor and process.peer(descriptor)
   local is_under_init = pid == 1 and peer and peer > 1 -- The worker continues as the child of an init; see pid1.h.
@@ -82,8 +81,7 @@ function reload_socket.call(pid, on_restarted, on_warning)
     if worker then
       return ("process %d is a descendant of a worker; run `veena reload %d`"):format(pid, worker)
     end
-    return ("process %d is not a `veena worker` that can reload; a worker from before 0.6.0 needs a restart")
-      :format(pid)
+    return ("process %d is not a `veena worker`"):format(pid)
   end
   local pipe, timer, result = uv.new_pipe(), uv.new_timer(), nil
   uv.update_time() -- The connection above can block, and libuv's cached time stands still meanwhile.
@@ -100,7 +98,7 @@ function reload_socket.call(pid, on_restarted, on_warning)
       uv.kill(peer, "sigusr2")
     elseif message.restarted then
       on_restarted(message.restarted)
-    else
+    elseif message.is_done or message.failure then
       result = message
     end
   end)

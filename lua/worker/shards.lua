@@ -7,6 +7,7 @@ local liveness = require "veena.worker.liveness"
 local loop = require "veena.member.loop"
 local startup = require "veena.worker.startup"
 local stops = require "veena.worker.stops"
+local warmups = require "veena.worker.warmups"
 
 local FIRST_DELAY_S, DELAY_MAX_S = 0.5, 30 -- before a restart; it doubles with each failure in a row
 local ATTEMPTS = 3 -- A shard is released with an error after this many failures under one token.
@@ -15,20 +16,18 @@ local ITEMS_MAX = 4096 -- in each list of a heartbeat
 
 ---@alias worker.State "starting"|"running"|"failed"
 
----@class worker.Grant a shard as a heartbeat's response lists it
----@field topic string
----@field topic_id string
----@field partition integer
----@field count integer
+---@class worker.Grant: worker.Subject a shard that the worker owns
 ---@field token integer
 ---@field release boolean
 ---@field write_without_lease boolean
----@field state worker.State|"checking"? as veena knows it
+---@field state worker.State|"checking"|"warming"? as veena knows it
 ---@field port integer?
 
 ---@class worker.Shard
 ---@field name string TOPIC/NUMBER
 ---@field grant worker.Grant? nil once it is no longer listed
+---@field move worker.Subject? set while it is listed for a warm-up
+---@field warmup worker.Warmup? for its next command
 ---@field started worker.Grant? what the command was started with
 ---@field command worker.Command?
 ---@field released { topic: string, partition: integer, token: integer, error: string? }?
@@ -52,8 +51,6 @@ local by_name = {} ---@type table<string, worker.Shard>
 -- It outlives a shard's token, because a shard that fails everywhere keeps coming back.
 local backoffs = {} ---@type table<string, { delay_s: number, retry_at: number }>
 local is_leaving, is_stopping = false, false
-local has_run, has_failed = false, false -- any shard, since the worker started
-local has_passed = false -- any shard's live check, since the worker started
 local options ---@type worker.Options
 
 ---@param worker_options worker.Options
@@ -69,7 +66,6 @@ end
 local function set_state(shard, state, failure)
   shard.state, shard.failure, shard.is_reloading = state, failure, false
   shard.result = { generation = shard.generation, failure = failure }
-  has_run, has_failed = has_run or state == "running", has_failed or state == "failed"
   announce()
 end
 
@@ -106,6 +102,10 @@ local function note_failure(shard, noted)
   local delay_s = is_repeated and math.min(2 * last.delay_s, DELAY_MAX_S) or FIRST_DELAY_S
   backoffs[shard.name] = { delay_s = delay_s, retry_at = now + delay_s }
   shard.attempts = is_repeated and shard.attempts + 1 or 1
+  -- The shard has used its attempts under an earlier token, and the long delays would keep it from running elsewhere.
+  if delay_s >= FIRST_DELAY_S * 2 ^ ATTEMPTS then
+    shard.attempts = ATTEMPTS
+  end
   set_state(shard, "failed", failure)
   if is_final then
     api.log("%s: %s; releasing the shard", shard.name, failure)
@@ -168,7 +168,6 @@ local function watch(shard, command)
   commands.measure(command) -- The shard's load does not include the work of its start.
   local reason, output = liveness.await(options.liveness, command, shard.port, function()
     shard.is_checking = false
-    has_passed = true
     announce()
   end)
   if reason then
@@ -208,23 +207,68 @@ local function follow(shard, command)
   return failure
 end
 
+-- ---- Warm-ups ----
+
+---@param shard worker.Shard
+function shards.discard_warmup(shard)
+  if shard.warmup then
+    warmups.discard(shard.warmup)
+    shard.warmup = nil
+  end
+end
+
+---@param shard worker.Shard
+local function discard_outdated_warmup(shard)
+  local warmup = shard.warmup
+  local subject = shards.is_kept(shard) and shard.grant or shard.move
+  if not warmup then
+    return
+  elseif is_leaving or not subject or not warmups.fits(warmup, subject, shards.generation) then
+    shards.discard_warmup(shard)
+  else
+    warmup.move_id = subject.move_id
+  end
+end
+
+-- Returns the warm-up for the shard's next command, and starts it if there is none. It is nil without `--warm`.
+---@param shard worker.Shard one that is kept or listed for a warm-up
+---@return worker.Warmup?
+function shards.warm_up(shard)
+  discard_outdated_warmup(shard)
+  if options.warmup and not shard.warmup and not is_leaving then
+    shard.warmup = warmups.start(options, assert(shard.grant or shard.move), shards.generation, function()
+      shard.changed:notify()
+      announce()
+    end)
+  end
+  return shard.warmup
+end
+
+-- ---- A shard's task ----
+
 local function execute(shard)
   local grant = shard.grant
-  local port, problem = launch.choose_port(options, grant)
+  local warmup = shard.warmup
+  local port, problem = launch.choose_port(options, grant, shard.name)
   shard.generation = shards.generation
-  if find_stop_cause(shard, grant) or is_leaving then -- That may have happened while the port was tested.
+  -- That may have happened while the port was tested.
+  if find_stop_cause(shard, grant) or is_leaving or shard.warmup ~= warmup then
     return
   elseif problem then
     return note_failure(shard, { reason = problem, is_repeated = is_failing(shard) })
   end
   api.log("%s: starting with token %d", shard.name, grant.token)
-  local command = commands.start(launch.describe(options, grant, port), shard.changed)
+  local command = commands.start(launch.describe(options, grant, port, warmup and warmup.directory), shard.changed)
   shard.command, shard.started, shard.port = command, grant, port
+  shard.warmup = nil
   if port then
     announce()
   end
   local failure = follow(shard, command)
   shard.command = nil
+  if warmup then
+    warmups.discard(warmup)
+  end
   if failure and has_token(shard, grant) then
     note_failure(shard, failure)
   elseif command.failure then -- It ended by itself, just before it had to stop.
@@ -238,40 +282,72 @@ local function execute(shard)
   end
 end
 
+-- A warm-up needs no lease, but the command does.
+---@param shard worker.Shard
+local function start_when_ready(shard)
+  local warmup = shards.warm_up(shard)
+  if warmup and warmup.failure then
+    shards.discard_warmup(shard)
+    shard.generation = shards.generation
+    note_failure(shard, { reason = "its warm-up failed: " .. warmup.failure, is_repeated = is_failing(shard),
+      is_final = warmup.has_timed_out })
+  elseif warmup and not warmup.is_done or not (shard.grant.write_without_lease or commands.has_lease()) then
+    shard.changed:wait()
+  else
+    execute(shard)
+  end
+end
+
 local function serve(shard)
-  while shard.grant do
+  while shard.grant or shard.move do
     local delay_s = (backoffs[shard.name] or { retry_at = 0 }).retry_at - loop.now()
-    if is_released(shard) then
+    if not shard.grant then
+      shards.warm_up(shard)
+      shard.changed:wait()
+    elseif is_released(shard) then
       shard.changed:wait()
     elseif shard.grant.release or is_leaving then
       release(shard)
-    elseif delay_s > 0 or not (shard.grant.write_without_lease or commands.has_lease()) then
-      shard.changed:wait(delay_s > 0 and delay_s or nil)
+    elseif delay_s > 0 then
+      shard.changed:wait(delay_s)
     else
-      execute(shard)
+      start_when_ready(shard)
     end
   end
   by_name[shard.name] = nil
+  launch.free_port(shard.name)
   shards.changed:notify()
 end
 
--- Applies the list of a response. Call it before the lease is extended, which must not benefit unlisted shards.
----@param grants worker.Grant[]
-function shards.update(grants)
+-- Returns the items by name, and starts a task for each shard that has none.
+---@param items worker.Subject[]
+---@return table<string, any>
+local function index_and_serve(items)
   local listed = {}
-  for _, grant in ipairs(grants) do
-    local name = grant.topic .. "/" .. grant.partition
-    listed[name] = grant
+  for _, item in ipairs(items) do
+    local name = item.topic .. "/" .. item.partition
+    listed[name] = item
     if not by_name[name] then
       by_name[name] = { name = name, state = "starting", attempts = 0, changed = loop.signal() }
       loop.spawn_at("normal", serve, by_name[name])
     end
   end
+  return listed
+end
+
+-- Applies the lists of a response. Call it before the lease is extended, which must not benefit unlisted shards.
+---@param grants worker.Grant[]
+---@param moves worker.Subject[]
+function shards.update(grants, moves)
+  local listed = index_and_serve(grants)
+  local coming = index_and_serve(moves)
   for name, shard in pairs(by_name) do
     if not (listed[name] and has_token(shard, listed[name])) then
       shard.state, shard.failure, shard.attempts, shard.is_reloading = "starting", nil, 0, false
     end
     shard.grant = listed[name]
+    shard.move = coming[name]
+    discard_outdated_warmup(shard)
     if shard.command then
       stop_if_outdated(shard)
     else
@@ -288,35 +364,42 @@ end
 
 -- The state that a response should list for the shard.
 ---@param shard worker.Shard
----@param accepts_checking boolean? the servers know that state
----@return worker.State|"checking"
-local function listed_state(shard, accepts_checking)
-  if accepts_checking and shard.state == "running" and shard.is_checking then
+---@param accepts_warming boolean?
+---@return worker.State|"checking"|"warming"
+local function listed_state(shard, accepts_warming)
+  local is_cold = options.warmup and not shard.command and not (shard.warmup and shard.warmup.is_done)
+  if shard.state == "running" and shard.is_checking then
     return "checking"
+  elseif shard.state == "starting" and is_cold and accepts_warming then
+    return "warming"
   end
   return shard.state
 end
 
 -- The fields of these names for the next heartbeat.
----@param accepts_restarting boolean? the servers know that state
----@param accepts_checking boolean? the servers know that state
+---@param accepts_warming boolean? the servers know that state
 ---@return table[]? released
 ---@return table[]? states those that differ from what veena knows
-function shards.report(accepts_restarting, accepts_checking)
-  local released, states = {}, {}
+---@return table[]? warmed
+function shards.report(accepts_warming)
+  local released, states, warmed = {}, {}, {}
   shards.has_news = false
   for _, shard in pairs(by_name) do
     local grant = shard.grant
-    local state = listed_state(shard, accepts_checking)
-    if is_released(shard) then
+    local move = shard.move
+    local state = listed_state(shard, accepts_warming)
+    if move and not move.warm and shard.warmup and shard.warmup.is_done then
+      append(warmed, { topic = move.topic, partition = move.partition, move_id = move.move_id,
+        error = shard.warmup.failure })
+    elseif is_released(shard) then
       append(released, shard.released)
     elseif grant and not grant.release and (grant.state ~= state or grant.port ~= shard.port) then
-      local is_restarting = accepts_restarting and shard.is_reloading and shard.state == "starting"
+      local is_restarting = shard.is_reloading and state == "starting"
       append(states, { topic = grant.topic, partition = grant.partition, token = grant.token,
         state = is_restarting and "restarting" or state, error = shard.failure, port = shard.port })
     end
   end
-  return released[1] and released, states[1] and states
+  return released[1] and released, states[1] and states, warmed[1] and warmed
 end
 
 -- Whether the worker owns the shard, and has neither released it nor been asked to.
@@ -344,24 +427,12 @@ function shards.list()
   return list
 end
 
--- Readiness for servers before 0.5.0, which do not decide it.
----@return boolean
-function shards.seem_ready()
-  return has_run or not has_failed and next(by_name) == nil
-end
-
--- Whether a command has run, but none has passed its live check. Servers before 0.7.0 consider such a worker ready.
----@return boolean
-function shards.lack_live_pass()
-  local is_spare = not has_failed and next(by_name) == nil
-  return liveness.has_tests(options.liveness) and has_run and not has_passed and not is_spare
-end
-
 -- Starts no further command. With `now`, it also stops those that veena has not asked for yet.
 ---@param now boolean
 function shards.leave(now)
   is_leaving, is_stopping = true, now
   for _, shard in pairs(by_name) do
+    shards.discard_warmup(shard)
     if shard.command then
       stop_if_outdated(shard)
     end

@@ -32,6 +32,7 @@ local runs = {} ---@type table<integer, worker.Run>
 local deadlines = {} ---@type table<string, worker.Deadline>
 local changed = loop.signal()
 local grace_s, is_orphaned = 0, false
+local scratch_directory ---@type string?
 local send ---@type fun(message: table)
 
 local function finish(r)
@@ -118,6 +119,9 @@ local function supervise()
     end
     changed:wait(math.min(due - now, next(runs) and 1 or is_orphaned and 0 or 1))
   end
+  if scratch_directory then
+    pcall(loop.await, function(done) return uv.spawn("rm", { args = { "-rf", "--", scratch_directory } }, done) end)
+  end
   output.exit(0)
 end
 
@@ -126,6 +130,7 @@ local function receive(message, argv)
     is_orphaned = true
   elseif message.deadlines then
     deadlines, grace_s = message.deadlines, message.grace_s
+    scratch_directory = message.scratch_directory
     send{ is_alive = true }
   elseif message.start then
     runs[message.start.id] = message.start

@@ -9,7 +9,6 @@ local clock = {}
 
 local GOLDEN_RATIO = 0x9e3779b97f4a7c15
 local ACTIVE_S = 30
-local SETTLE_S = 600
 
 -- ---- timers ----
 
@@ -33,22 +32,23 @@ function clock.is_recent(plan, at, limit_s)
   return false
 end
 
----A policy keeps no state, so a recent move stands for "the rebalance is under way".
+---A recent move shows that the rebalance is under way, also in a cluster that a spec describes.
 ---@type fun(plan: engine.Plan, totals: engine.Survey): boolean
 function clock.has_just_moved(plan, totals)
   return clock.is_recent(plan, totals.moved_at, ACTIVE_S)
+end
+
+---@type fun(plan: engine.Plan): boolean
+function clock.is_balancing(plan)
+  local round = plan.round
+  local is_active = round.memory.is_open == 1 and not round.is_suspended
+  return is_active and plan.slots.moving > 0 or round.is_review or clock.has_just_moved(plan, plan.survey)
 end
 
 ---This includes an event just before the election, for which the rebalance may still have been under way.
 ---@type fun(plan: engine.Plan, at: number?): boolean
 function clock.is_since_election(plan, at)
   return clock.is_recent(plan, at, plan.cluster.leader_for_s + ACTIVE_S)
-end
-
----A partition that has moved recently is not moved again for a small gain.
----@type fun(plan: engine.Plan, p: engine.Partition): boolean
-function clock.has_moved_recently(plan, p)
-  return clock.is_recent(plan, p.record.moved_at, SETTLE_S)
 end
 
 ---@type fun(plan: engine.Plan, deadline: number): boolean
@@ -62,17 +62,23 @@ function clock.is_new_leader(plan, limit_s)
   return clock.is_younger(plan, plan.cluster.leader_for_s, limit_s)
 end
 
----Prefer the timers above: a pass that calls this or the next function always depends on the time.
+---Prefer the timers above: a pass that calls this always depends on the time.
 ---@type fun(plan: engine.Plan): number
 function clock.now(plan)
   plan.depends_on_time = true
   return plan.now
 end
 
+---Returns the time for the start of a timer. The pass depends on it only once it reads that timer.
 ---@type fun(plan: engine.Plan): number
-function clock.leader_for_s(plan)
-  plan.depends_on_time = true
-  return plan.cluster.leader_for_s
+function clock.stamp(plan)
+  return plan.now
+end
+
+---Rounds up to a minute, so that a reason stays the same from one pass to the next.
+---@type fun(at: number): string
+function clock.format(at)
+  return os.date("!%H:%M UTC", math.ceil(at / 60) * 60) --[[@as string]]
 end
 
 -- ---- the seed ----

@@ -4,27 +4,28 @@
 --   1. Read    the members, the disks and the moves in flight   fleet, survey, disks, flight
 --   2. List    the replicas that have to move, as needs         constraints, risks, repairs, drains, enforce, disks
 --   3. Search  for their targets, or for a better balance       drafts; even, pick, load, counts, leaders, returns
---   4. Admit   each change, within the limits and the rules     changes, slots, held
+--   4. Admit   each change, within the limits and the rules     changes, slots, held, rounds
 --   5. Report  the intents, or why there are none               outcome, report
 --
 -- Stages 2 to 4 run once for each *step*: first for repairs and drains, and then for each goal of the layout. A step
 -- gets the slots that the earlier ones have left.
 
 local budget = require "engine.budget"
-local causes = require "engine.causes"
+local causes = require "engine.admit.causes"
 local clock = require "engine.clock"
-local constraints = require "engine.constraints"
-local disks = require "engine.disks"
-local fleet = require "engine.fleet"
-local flight = require "engine.flight"
-local goals = require "engine.goals"
-local obstacles = require "engine.obstacles"
-local options = require "engine.options"
-local outcome = require "engine.outcome"
-local report = require "engine.report"
-local search = require "engine.search"
-local slots = require "engine.slots"
-local survey = require "engine.survey"
+local constraints = require "engine.list.constraints"
+local disks = require "engine.read.disks"
+local fleet = require "engine.read.fleet"
+local flight = require "engine.read.flight"
+local goals = require "engine.read.goals"
+local obstacles = require "engine.report.obstacles"
+local options = require "engine.read.options"
+local outcome = require "engine.report.outcome"
+local report = require "engine.report.report"
+local rounds = require "engine.admit.rounds"
+local search = require "engine.search.search"
+local slots = require "engine.admit.slots"
+local survey = require "engine.read.survey"
 
 local planner = {}
 
@@ -33,6 +34,7 @@ local planner = {}
 ---@field intents engine.Intent[] owned by changes.lua
 ---@field slots engine.Slots
 ---@field outcome engine.Outcome
+---@field round engine.Round
 ---@field flight engine.Flight
 ---@field risks? engine.Risks
 ---@field rebuilds_first table<engine.Goal, boolean> the goals whose rebuilds have joined the first step
@@ -47,13 +49,17 @@ local planner = {}
 ---@field is_restoring? boolean
 ---@field has_held_partitions? boolean
 ---@field protects_logs? boolean
+---@field has_default_wait boolean no operator or policy has set replace_dead_after_s
 ---@field keeps_counts? boolean only a `raised` partition lacks replicas, as in a plan for Kafka
 ---@field is_audit? boolean the run only lists the broken rules
 ---@field is_brief? boolean that audit names the partitions, but not what is wrong with them
+---@field ranges? string that audit examines only these partitions; a line is `TOPIC FIRST COUNT`
 ---@field is_pressing? boolean repairs and drains run although no slot is free
 ---@field depends_on_time? boolean a timer is running, or the seed was used; owned by clock.lua
 ---@field shortcuts_settled? boolean the worklist may start the shortcuts for the items that were settled
 ---@field closed_by? table<engine.Member, engine.Goal|false> set if a pushed layout has `forbids`; see closed.lua
+---@field untested? table<string, integer> the workers that need a first shard; see first_shards.lua
+---@field unfit? engine.Partition[] the shards that the goals leave alone because they do not run; see first_shards.lua
 ---@field is_over? boolean the remaining steps do nothing
 
 ---The step that is running.
@@ -71,8 +77,7 @@ local planner = {}
 ---@class engine.PlanLessons
 ---@field keeps_sites? boolean the goal that spreads over the sites has run
 ---@field load_limit? fun(from: engine.Member, to: engine.Member): number the most load that a change may shift
----@field noisy_limit? engine.Limit that of the first goal for a load that has seen its reports vary
----@field is_resting? boolean the goal for the load has found no recent move
+---@field first_limit? engine.Limit that of the first goal for a load that has reports
 
 local SEARCH_S <const> = 180         -- how long passes may find no permitted move before the reason stops saying so
 local TRANSFERS_PER_SLOT <const> = 4 -- transfers that need as many topics to choose from as one move
@@ -119,6 +124,7 @@ function planner.start_pass(plan)
   plan.protects_logs = overview.protects_logs
   plan.keeps_counts = overview.keeps_counts
   plan.repairs_only = overview.repairs_only
+  plan.has_default_wait = options.has_default_wait(plan.options, overview.overrides)
   plan.rebuilds_first = {}
   plan.intents = {}
   plan.slots = slots.new(plan)
@@ -129,8 +135,11 @@ function planner.start_pass(plan)
   for position, goal in ipairs(plan.goals) do
     plan.positions[goal] = position
   end
+  if overview.ignores_rules then
+    plan.options.cooldown_s = 0
+  end
   if active_rules and not overview.ignores_rules then
-    require("engine.held").start(plan, active_rules)
+    require("engine.admit.held").start(plan, active_rules)
   end
 end
 
@@ -173,15 +182,30 @@ local function find_missing_reports(plan)
 end
 
 ---@type fun(plan: engine.Plan)
+local function find_untested_workers(plan)
+  local untested, is_starting, unfit = plan.cluster:engine_first_shards()
+  if untested and next(untested) then
+    plan.untested = untested
+  end
+  if is_starting and next(is_starting) then
+    require("engine.list.first_shards").protect(plan, is_starting)
+  end
+  if unfit and unfit[1] then
+    plan.unfit = require("engine.list.first_shards").hold_back(plan, unfit)
+  end
+end
+
+---@type fun(plan: engine.Plan)
 local function prepare_steps(plan)
   if plan.is_restoring then
     outcome.wait(plan, "recovery")
   end
   demote_members_on_trial(plan)
+  find_untested_workers(plan)
   find_missing_reports(plan)
   survey.set_slices(plan, plan.slots.moves)
   search.renew(plan)
-  if plan.has_load or plan.has_hooks or plan.options.pool_tag ~= "" then
+  if plan.has_load or plan.has_hooks or plan.has_pools then
     survey.read(plan) -- Otherwise repairs need no survey, and they may use up the slots.
   end
   local unsized = disks.find_unsized_arrival(plan)
@@ -205,7 +229,7 @@ local function choose_shortcuts(plan)
   plan.closed_by = {}
   local replicas = fleet.count_replicas(plan)
   if replicas > planner.FEW_REPLICAS then
-    require("engine.shortcuts").start(plan)
+    require("engine.search.shortcuts").start(plan)
   elseif replicas > planner.FEW_REPLICAS / 10 then
     plan.shortcuts_settled = true
   end
@@ -215,29 +239,40 @@ end
 ---@type fun(cluster: table, params: table?, extra: engine.Extra?): engine.Plan
 function planner.begin(cluster, params, extra)
   local plan = goals.new_plan(cluster, "plan", params, extra)
-  local audit_part, is_brief = cluster:audit_part()
+  local audit_part, is_brief, ranges = cluster:audit_part()
   assert(options.check(plan.options))
   cluster:check_params(params or {})
   plan.is_audit = audit_part ~= nil
   plan.is_brief = is_brief
   local is_enabled = plan.slots.moves > 0
-  if plan.is_pushed then
+  plan.ranges = ranges
+  if plan.is_pushed and is_brief then
+    require("engine.list.brief").start(plan)
+  elseif plan.is_pushed then
     choose_shortcuts(plan)
   end
+  if ranges then
+    plan.is_over = true
+    require("engine.list.audit").run_ranges(plan, audit_part)
+    return plan
+  end
   if fleet.may_follow_disks(plan) then
-    require("engine.disk_weights").read(plan)
+    require("engine.read.disk_weights").read(plan)
   end
   disks.read(plan)
   flight.review_moves(plan)
   if plan.rule_calls and plan.rule_calls.set.copy_rate[1] and not plan.is_audit then
-    require("engine.copy_rates").set(plan)
+    require("engine.hooks.copy_rates").set(plan)
   end
   plan.is_pressing = is_enabled and plan.slots.moves <= 0 and constraints.is_pressing(plan)
   flight.review_surplus(plan)
   if plan.is_audit then
     plan.is_over = true
-    require("engine.audit").run(plan, audit_part)
-  elseif plan.slots.moves > 0 or plan.slots.transfers > 0 or plan.is_pressing then
+    require("engine.list.audit").run(plan, audit_part)
+    return plan
+  end
+  rounds.begin(plan)
+  if plan.slots.moves > 0 or plan.slots.transfers > 0 or plan.is_pressing then
     prepare_steps(plan)
   else
     plan.is_over = true
@@ -335,8 +370,9 @@ local function run_step(plan, goal, position, run, is_transfers, cause)
     survey.read(plan)
   end
   if plan.held then
-    require("engine.held").begin_step(plan)
+    require("engine.admit.held").begin_step(plan)
   end
+  rounds.begin_step(plan)
   if is_transfers then
     survey.set_slices(plan, plan.slots.transfers // TRANSFERS_PER_SLOT)
     run(plan)
@@ -344,8 +380,9 @@ local function run_step(plan, goal, position, run, is_transfers, cause)
   else
     run(plan)
   end
+  rounds.end_step(plan)
   if plan.held then
-    require("engine.held").end_step(plan)
+    require("engine.admit.held").end_step(plan)
   end
   if #plan.intents > planned then
     outcome.count_changes(plan, #plan.intents - planned)
@@ -363,8 +400,7 @@ local function run_step(plan, goal, position, run, is_transfers, cause)
 end
 
 ---Replaces lost, dead and stalled replicas, returns replicas to their pool, and empties the draining members. The dead
----replicas that a goal of the list forbids are among the repairs. Policies up to 0.6.0 pass no list, and may skip a
----goal on purpose.
+---replicas that a goal of the list forbids are among the repairs. A policy may leave a goal out on purpose.
 ---@type fun(plan: engine.Plan, rebuilding: engine.Goal[]?)
 function planner.repair_and_drain(plan, rebuilding)
   local hard_goals = {}
@@ -394,7 +430,7 @@ function planner.move_forbidden(plan, goal)
   if not goal.is_hard or plan.is_over then
     return
   end
-  local enforce = require "engine.enforce"
+  local enforce = require "engine.list.enforce"
   if has_dead_holder(plan) then
     run_step(plan, goal, 1, enforce.rebuild, false, causes.BY_NAME.rebuild)
   end
@@ -425,7 +461,7 @@ end
 
 -- ---- stage 5: report ----
 
----Returns the intents and the reason.
+---Returns the intents and the reason. New workers get their first shards here, so that no policy can omit that step.
 ---@type fun(plan: engine.Plan): engine.Intent[], string
 function planner.finish(plan)
   if plan.is_audit then
@@ -433,8 +469,12 @@ function planner.finish(plan)
   end
   local unexamined = 0
   if plan.batch then
-    unexamined = require("engine.worklist").finish(plan)
+    unexamined = require("engine.list.worklist").finish(plan)
   end
+  if plan.untested then
+    require("engine.list.first_shards").send(plan, plan.untested)
+  end
+  rounds.finish(plan)
   return plan.intents, report.finish(plan, unexamined)
 end
 

@@ -31,8 +31,10 @@ local function takes_part(member, sides)
 end
 
 -- Pools and `allowed` come before this rule. A *class* is the members of one pool that the same sides may use.
+-- The classes with the fewest sides come first, so that a contested member goes to a side that has no other.
 local function list_classes(plan, sides)
   local classes = {}
+  local by_key = {}
   for _, member in ipairs(plan.members) do
     local key = member.pool
     local users = {}
@@ -43,10 +45,19 @@ local function list_classes(plan, sides)
       end
     end
     if #users > 0 and takes_part(member, sides) then
-      classes[key] = classes[key] or { sides = users, members = {} }
-      table.insert(classes[key].members, member)
+      if not by_key[key] then
+        by_key[key] = { key = key, sides = users, members = {} }
+        table.insert(classes, by_key[key])
+      end
+      table.insert(by_key[key].members, member)
     end
   end
+  table.sort(classes, function(a, b)
+    if #a.sides ~= #b.sides then
+      return #a.sides < #b.sides
+    end
+    return a.key < b.key
+  end)
   return classes
 end
 
@@ -55,7 +66,8 @@ end
 -- Returns true if share `a` should get the next member rather than `b`. Every side first gets one member, and then
 -- enough for its replicas. After that the quotas stay equal, and an odd member goes where it saves moves.
 local function is_needier(a, b)
-  local a_is_empty, b_is_empty = a.quota == 0, b.quota == 0
+  local a_is_empty = a.quota == 0 and not a.has_other_members
+  local b_is_empty = b.quota == 0 and not b.has_other_members
   if a_is_empty ~= b_is_empty then
     return a_is_empty
   end
@@ -70,11 +82,12 @@ local function is_needier(a, b)
 end
 
 -- Returns one share for each side of the class. Its `quota` is a number of members, and `taken` will count the members
--- that it has received in each domain.
-local function list_shares(class)
+-- that it has received in each domain. `pool_counts` has each side's members from the pool's earlier classes.
+local function list_shares(class, pool_counts)
   local list = {}
   for _, side in ipairs(class.sides) do
     local share = { side = side, quota = 0, members_in_use = 0, taken = {} }
+    share.has_other_members = (pool_counts[side] or 0) > 0
     for _, member in ipairs(class.members) do
       if side.held[member.id] then
         share.members_in_use = share.members_in_use + 1
@@ -175,11 +188,16 @@ end
 function shares.divide(plan, sides, subsite_tags)
   local division = { sides = sides, side_of = {}, has_enough_members = true }
   local member_counts = {}
-  for _, class in pairs(list_classes(plan, sides)) do
-    local class_shares = list_shares(class)
+  local counts_by_pool = {}
+  for _, class in ipairs(list_classes(plan, sides)) do
+    local pool = class.members[1].pool
+    counts_by_pool[pool] = counts_by_pool[pool] or {}
+    local pool_counts = counts_by_pool[pool]
+    local class_shares = list_shares(class, pool_counts)
     reserve_members(class.members, class_shares, subsite_tags, division.side_of)
     for _, share in ipairs(class_shares) do
       member_counts[share.side] = (member_counts[share.side] or 0) + share.quota
+      pool_counts[share.side] = (pool_counts[share.side] or 0) + share.quota
     end
   end
   for _, side in ipairs(sides) do

@@ -133,4 +133,17 @@ function fleets.draw(seed)
   return fleet
 end
 
+---In half of the fleets, each partition doubles its rates for one minute in ten. In another half, all partitions pause
+---for 30 s every five minutes.
+---@type fun(fleet: rest.Fleet)
+function fleets.disturb(fleet)
+  local options = fleet.options
+  if options.seed // 2 % 2 == 1 then
+    options.burst = 2
+  end
+  if options.seed // 4 % 2 == 1 then
+    options.pause_s = 30
+  end
+end
+
 return fleets

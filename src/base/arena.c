@@ -16,7 +16,7 @@ struct arena_block {
 	struct arena_block *next;
 	size_t cap;
 	size_t len;
-	_Alignas(ALIGN) uint8_t data[];
+	alignas(ALIGN) uint8_t data[];
 };
 
 static struct arena_block *block_new(size_t cap)

@@ -56,6 +56,10 @@ void buf_put_u64(struct buf *b, uint64_t v)
 {
 	char digits[20];
 	size_t n = 0;
+	if (v < 10) {
+		buf_putc(b, (char)('0' + v));
+		return;
+	}
 	do {
 		digits[sizeof(digits) - ++n] = (char)('0' + v % 10);
 		v /= 10;

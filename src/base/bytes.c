@@ -1,5 +1,7 @@
 #include "base/bytes.h"
 
+#include <unistr.h>
+
 int str_cmp(struct str a, struct str b)
 {
 	const size_t n = a.len < b.len ? a.len : b.len;
@@ -50,10 +52,22 @@ void hex_encode(char *out, const void *bytes, size_t len)
 	*out = '\0';
 }
 
+/* Every read of a topic formats 32 digits, so this converts eight at once: each nibble gets a byte of its own. */
+static void hex32(char out[8], uint32_t v)
+{
+	const uint64_t ones = UINT64_C(0x0101010101010101);
+	uint64_t nibbles = v;
+	nibbles = (nibbles | nibbles << 16) & UINT64_C(0x0000ffff0000ffff);
+	nibbles = (nibbles | nibbles << 8) & UINT64_C(0x00ff00ff00ff00ff);
+	nibbles = (nibbles | nibbles << 4) & 15 * ones;
+	const uint64_t is_letter = (nibbles + 6 * ones) >> 4 & ones;
+	put_be64(out, nibbles + '0' * ones + is_letter * ('a' - '0' - 10));
+}
+
 void hex64(char out[HEX64_SIZE], uint64_t v)
 {
-	for (int i = 15; i >= 0; i--, v >>= 4)
-		out[i] = HEX_DIGITS[v & 15];
+	hex32(out, (uint32_t)(v >> 32));
+	hex32(out + 8, (uint32_t)v);
 	out[16] = '\0';
 }
 
@@ -104,43 +118,7 @@ bool i64_parse(struct str s, int64_t *out)
 	return true;
 }
 
-/* The table of well-formed sequences in the Unicode standard (3-7), as lead byte ranges with bounds on the second byte.
- */
 bool utf8_valid(const void *bytes, size_t len)
 {
-	const uint8_t *p = bytes;
-	const uint8_t *end = p + len;
-	while (p < end) {
-		const uint8_t c = *p++;
-		if (c < 0x80)
-			continue;
-		size_t more;
-		uint8_t lo = 0x80;
-		uint8_t hi = 0xbf;
-		if (c >= 0xc2 && c <= 0xdf) {
-			more = 1;
-		} else if (c >= 0xe0 && c <= 0xef) {
-			more = 2;
-			if (c == 0xe0)
-				lo = 0xa0;
-			else if (c == 0xed)
-				hi = 0x9f;
-		} else if (c >= 0xf0 && c <= 0xf4) {
-			more = 3;
-			if (c == 0xf0)
-				lo = 0x90;
-			else if (c == 0xf4)
-				hi = 0x8f;
-		} else {
-			return false;
-		}
-		if ((size_t)(end - p) < more || *p < lo || *p > hi)
-			return false;
-		for (size_t i = 1; i < more; i++) {
-			if (p[i] < 0x80 || p[i] > 0xbf)
-				return false;
-		}
-		p += more;
-	}
-	return true;
+	return u8_check(bytes, len) == NULL;
 }

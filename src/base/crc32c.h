@@ -1,4 +1,4 @@
-/* base/crc32c.h - CRC-32C (Castagnoli), with the CPU's instruction where it has one.
+/* base/crc32c.h - CRC-32C (Castagnoli), from ISA-L.
  *
  * crc32c(crc32c(0, a), b) equals crc32c(0, ab). Thread: any.
  */

@@ -12,10 +12,9 @@ local function literal(line)
 	end) .. '"'
 end
 
--- The loader marks a chunk of API 2 with "@". A file without the plain header of that API is left to the loader.
-local function module_chunk(path, text)
-	if not text:find("^%-%-!veena 2\r?\n") then return nil end
-	return ("@%s.%s"):format(path:match("^policies/([^/]+)/(.+)%.lua$"))
+-- The name that the loader would give the chunk.
+local function module_chunk(path)
+	return "@" .. path:match("^policies/(.+)%.lua$"):gsub("/", ".")
 end
 
 local DEFAULT_TABLE = { name = "embedded_files", count = "embedded_file_count" }
@@ -43,9 +42,8 @@ local files = {}
 for _, name in ipairs(names) do
 	local file <close> = assert(io.open(paths[name], "rb"))
 	local bytes = assert(file:read("a"))
-	local chunk = target.chunk and target.chunk(name, bytes)
-	if chunk then bytes = string.dump(assert(load(bytes, chunk, "t"))) end
-	if chunk or not target.chunk then table.insert(files, { name, bytes }) end
+	if target.chunk then bytes = string.dump(assert(load(bytes, target.chunk(name), "t"))) end
+	table.insert(files, { name, bytes })
 end
 
 put("const size_t %s = %d;", target.count, #files)

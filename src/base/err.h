@@ -8,7 +8,6 @@
 #define BASE_ERR_H
 
 #include <stdarg.h>
-#include <stdbool.h>
 
 #define MUST_CHECK __attribute__((warn_unused_result))
 #define PRINTF_LIKE(fmt, args) __attribute__((format(printf, fmt, args)))

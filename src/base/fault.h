@@ -7,8 +7,6 @@
 #ifndef BASE_FAULT_H
 #define BASE_FAULT_H
 
-#include <stdbool.h>
-
 #ifdef VEENA_SIM
 bool sim_fault(const char *name); /* tests/sim: is this fault switched on in this run? */
 #define SIM_FAULT(name) sim_fault(name)

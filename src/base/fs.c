@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <stdbool.h>
 #include <unistd.h>
 
 int fs_error(struct err *e, int errnum, const char *verb, const char *path)

@@ -53,7 +53,7 @@ uint64_t log_dropped(void)
 	return atomic_load(&g.dropped);
 }
 
-static _Thread_local bool is_thread_muted;
+static thread_local bool is_thread_muted;
 
 void log_mute_thread(bool is_muted)
 {

@@ -76,7 +76,7 @@ static void format_decimal(char *out, unsigned long long n)
 /* Expand the conversion that follows a '%', and return the rest of the format. A width pads with zeros. */
 static const char *append_argument(struct log_record *r, const char *fmt, va_list *args, bool *is_number)
 {
-	_Static_assert(sizeof(long) == sizeof(long long) && sizeof(size_t) == sizeof(long), "l, ll and z are alike");
+	static_assert(sizeof(long) == sizeof(long long) && sizeof(size_t) == sizeof(long), "l, ll and z are alike");
 	const int width = read_count(&fmt, args);
 	int precision = -1;
 	char text[48] = "";

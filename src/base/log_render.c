@@ -198,7 +198,7 @@ static const char *level_name(enum log_level level)
 /* The time to the second is made once a second. */
 static void put_time(struct buf *out, uint64_t ms)
 {
-	static _Thread_local struct {
+	static thread_local struct {
 		time_t s;
 		char text[24];
 	} last;

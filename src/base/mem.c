@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-_Noreturn void mem_exhausted(size_t size)
+[[noreturn]] void mem_exhausted(size_t size)
 {
 	fprintf(stderr,
 	        "veena: out of memory allocating %zu bytes; stopping. Acknowledged writes are safe in the log\n", size);

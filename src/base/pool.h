@@ -7,7 +7,6 @@
 #ifndef BASE_POOL_H
 #define BASE_POOL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct pool;

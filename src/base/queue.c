@@ -11,9 +11,9 @@
 #define CACHE_LINE 64
 
 struct queue {
-	_Alignas(CACHE_LINE) _Atomic uint64_t tail; /* next position to claim: producers */
-	_Alignas(CACHE_LINE) _Atomic uint64_t head; /* next position to take: consumer; read by queue_len */
-	_Alignas(CACHE_LINE) uint64_t mask;
+	alignas(CACHE_LINE) _Atomic uint64_t tail; /* next position to claim: producers */
+	alignas(CACHE_LINE) _Atomic uint64_t head; /* next position to take: consumer; read by queue_len */
+	alignas(CACHE_LINE) uint64_t mask;
 	size_t item_size;
 	size_t stride;
 	struct wake *wake;

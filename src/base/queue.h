@@ -8,7 +8,6 @@
 #ifndef BASE_QUEUE_H
 #define BASE_QUEUE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,6 +1,7 @@
 #include "base/units.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 #include <string.h>
 #include <strings.h>
 
@@ -93,8 +94,7 @@ static bool add_term(struct str *text, bool is_size, uint64_t *total)
 	if (!scale || (!is_size && remainder % denominator))
 		return false;
 	const uint64_t fraction = scale / denominator * numerator + remainder / denominator;
-	return !__builtin_mul_overflow(whole, scale, &whole) && !__builtin_add_overflow(*total, whole, total) &&
-	       !__builtin_add_overflow(*total, fraction, total);
+	return !ckd_mul(&whole, whole, scale) && !ckd_add(total, *total, whole) && !ckd_add(total, *total, fraction);
 }
 
 /* Network speeds are given in bits, as in "100Mb/s". Reading that as bytes would allow eight times as much. */

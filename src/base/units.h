@@ -5,7 +5,6 @@
 #ifndef BASE_UNITS_H
 #define BASE_UNITS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

@@ -20,7 +20,7 @@ void wake_init(struct wake *w)
 
 #define GATHERED_MAX 16 /* sleepers; one more is woken at once */
 
-static _Thread_local struct {
+static thread_local struct {
 	bool on;
 	unsigned count;
 	struct wake *wakes[GATHERED_MAX];
@@ -96,7 +96,7 @@ void wake_prepare(struct wake *w)
  * later call reads that write, every sleep ends at once and the thread spins. */
 void wake_clear(struct wake *w)
 {
-	static _Thread_local uint64_t unread; /* A thread sleeps on one wake. */
+	static thread_local uint64_t unread; /* A thread sleeps on one wake. */
 	unread += atomic_exchange(&w->asleep, 0) == 0;
 	if (unread == 0)
 		return;

@@ -12,7 +12,6 @@
 #define BASE_WAKE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct wake {

@@ -16,7 +16,6 @@
 #ifndef BBOLT_BBOLT_H
 #define BBOLT_BBOLT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,16 +1,7 @@
-/* veena.columns: the two loops of lua/output.lua that visit every cell of a table, which can have millions. */
+/* veena.columns: the two loops of lua/text/output.lua that visit every cell of a table, which can have millions. */
 #include <lauxlib.h>
 
 #include "cli/cli.h"
-
-/* The number of characters in valid UTF-8. */
-static size_t count_characters(const char *text, size_t len)
-{
-	size_t count = 0;
-	for (size_t i = 0; i < len; i++)
-		count += ((unsigned char)text[i] & 0xc0) != 0x80;
-	return count;
-}
 
 static bool is_printable_ascii(const char *text, size_t len)
 {
@@ -35,7 +26,7 @@ static void convert_cell(lua_State *L, int escape)
 	}
 }
 
-/* read(rows, column, escape) -> the texts of that column's cells, and the length of the longest. */
+/* read(rows, column, escape) -> the texts of that column's cells, and the width of the widest. */
 static int columns_read(lua_State *L)
 {
 	enum { ROWS = 1, COLUMN, ESCAPE, TEXTS };
@@ -50,9 +41,9 @@ static int columns_read(lua_State *L)
 		lua_geti(L, -1, column);
 		convert_cell(L, ESCAPE);
 		const char *text = luaL_checklstring(L, -1, &len);
-		const size_t characters = count_characters(text, len);
-		if (characters > width)
-			width = characters;
+		const size_t columns = cli_width(text, len);
+		if (columns > width)
+			width = columns;
 		lua_rawseti(L, TEXTS, r);
 		lua_pop(L, 1);
 	}
@@ -85,7 +76,7 @@ static int columns_line(lua_State *L)
 		size_t len;
 		const char *text = get_cell(L, COLUMNS, k, row, &len);
 		lua_rawgeti(L, WIDTHS, k);
-		lua_Integer padding = lua_tointeger(L, -1) - (lua_Integer)count_characters(text, len);
+		lua_Integer padding = lua_tointeger(L, -1) - (lua_Integer)cli_width(text, len);
 		lua_pop(L, 1);
 		luaL_addlstring(&line, text, len);
 		for (padding = padding > 0 ? padding + 2 : 2; padding > 0; padding--)

@@ -101,6 +101,33 @@ static bool is_loopback_host(char *host)
 	return strcasecmp(dot ? dot + 1 : host, "localhost") == 0;
 }
 
+static void set_part(lua_State *L, CURLU *url, CURLUPart part, const char *name)
+{
+	char *value = NULL;
+
+	(void)curl_url_get(url, part, &value, CURLU_DEFAULT_PORT);
+	lua_pushstring(L, value);
+	lua_setfield(L, -2, name);
+	curl_free(value);
+}
+
+int connect_parse_url(lua_State *L)
+{
+	const char *text = luaL_checkstring(L, 1);
+	CURLU *url = curl_url();
+
+	if (url && curl_url_set(url, CURLUPART_URL, text, 0) == CURLUE_OK) {
+		lua_newtable(L);
+		set_part(L, url, CURLUPART_SCHEME, "scheme");
+		set_part(L, url, CURLUPART_HOST, "host");
+		set_part(L, url, CURLUPART_PORT, "port");
+	} else {
+		lua_pushnil(L);
+	}
+	curl_url_cleanup(url);
+	return 1;
+}
+
 /* Writes the URL's HOST:PORT. */
 static bool parse_url(const char *url, char out[NET_ADDR_MAX + 1], bool *is_loopback)
 {

@@ -6,7 +6,6 @@
 #ifndef CLI_DESCENDANTS_H
 #define CLI_DESCENDANTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -7,7 +7,7 @@
 
 #include "cli/cli.h"
 #include "control/policy/policy.h"
-#include "control/sandbox/lua_value.h"
+#include "sandbox/lua_value.h"
 
 /* exists(path) returns true for a directory, or a link to one. */
 static int exists(lua_State *L)
@@ -50,7 +50,7 @@ static void add_problem(void *state, const char *file, enum policy_skip reason)
 {
 	lua_State *L = state;
 	if (reason == POLICY_SKIP_UNREADABLE)
-		lua_pushfstring(L, "lib/%s is not a readable file of at most %d KiB", file,
+		lua_pushfstring(L, "lib/%s is not a readable text file of at most %d KiB", file,
 		                (int)(POLICY_SOURCE_MAX >> 10));
 	else
 		lua_pushfstring(L, "lib has more than %d modules", POLICY_MODULES_MAX);

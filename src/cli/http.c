@@ -9,7 +9,7 @@
 #define CURL_DISABLE_DEPRECATION /* CURLOPT_PROTOCOLS works in every libcurl, and its successor only from 7.85 on. */
 #include <curl/curl.h>
 #include <lauxlib.h>
-#include <stdbool.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -19,7 +19,7 @@
 #include "cli/connect.h"
 #include "cli/pool.h"
 #include "cli/progress.h"
-#include "control/sandbox/lua_value.h"
+#include "sandbox/lua_value.h"
 
 #define HANDLE_TYPE "veena.http.handle"
 #define TIMEOUT_MS 60000
@@ -488,24 +488,12 @@ static int http_wait(lua_State *L)
 /* Percent-encodes a path segment or a query value. */
 static int http_escape(lua_State *L)
 {
-	static const char digits[] = "0123456789ABCDEF";
 	size_t len;
-	const char *s = luaL_checklstring(L, 1, &len);
-	luaL_Buffer b;
-	luaL_buffinit(L, &b);
-	for (size_t i = 0; i < len; i++) {
-		const unsigned char c = (unsigned char)s[i];
-		const bool plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-		                   (c && strchr("-._~", c));
-		if (plain) {
-			luaL_addchar(&b, (char)c);
-		} else {
-			luaL_addchar(&b, '%');
-			luaL_addchar(&b, digits[c >> 4]);
-			luaL_addchar(&b, digits[c & 15]);
-		}
-	}
-	luaL_pushresult(&b);
+	const char *text = luaL_checklstring(L, 1, &len);
+	char *escaped = len <= INT_MAX ? curl_easy_escape(NULL, text, (int)len) : NULL;
+	luaL_argcheck(L, escaped, 1, "is too long for a URL");
+	lua_pushstring(L, escaped);
+	curl_free(escaped);
 	return 1;
 }
 
@@ -521,6 +509,7 @@ int cli_open_http(lua_State *L)
 		{ "remote_ip", http_remote_ip },
 		{ "remote_port", http_remote_port },
 		{ "pool", cli_pool_new },
+		{ "parse_url", connect_parse_url },
 		{ "is_loopback", connect_is_loopback },
 		{ "lookup", connect_lookup },
 		{ "addresses", connect_addresses },

@@ -4,7 +4,7 @@
 #include "base/buf.h"
 #include "cli/cli.h"
 #include "codec/json_equal.h"
-#include "control/sandbox/lua_value.h"
+#include "sandbox/lua_value.h"
 
 #define SORTED_DEPTH_MAX 96 /* as deep as decode reads */
 

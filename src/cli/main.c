@@ -1,10 +1,9 @@
-/* The `veena` command: makes a Lua state, lets `require "veena.x"` find the embedded lua/x.lua, runs lua/main.lua with
- * the arguments, and exits with what it returns. */
+/* The `veena` command: makes a Lua state, lets `require "veena.x"` find the embedded lua/x.lua, runs
+ * lua/shell/main.lua with the arguments, and exits with what it returns. */
 #include <lauxlib.h>
 #include <lualib.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -13,9 +12,9 @@
 #include "cli/cli.h"
 #include "cli/pid1.h"
 #include "cli/progress.h"
-#include "control/testkit/spec.h"
 #include "model/topic_options.h"
 #include "service/errors.h"
+#include "trial/spec.h"
 
 #define EXIT_FAILED 1
 
@@ -178,14 +177,17 @@ static int run_main(lua_State *L)
 	preload(L, "veena.json", cli_open_json);
 	preload(L, "veena.term", cli_open_term);
 	preload(L, "veena.columns", cli_open_columns);
+	preload(L, "veena.strings", cli_open_strings);
 	preload(L, "veena.edit", cli_open_edit);
 	preload(L, "veena.offline", cli_open_offline);
 	preload(L, "veena.process", cli_open_process);
+	preload(L, "veena.forks", cli_open_forks);
 	preload(L, "veena.tls", cli_open_tls);
 	preload(L, "veena.progress", cli_open_progress);
 	preload(L, "veena.secrets", cli_open_secrets);
 	preload(L, "veena.rules", cli_open_rules);
 	preload(L, "veena.directory", cli_open_directory);
+	preload(L, "veena.fs", cli_open_fs);
 	preload(L, "veena.replace", cli_open_replace);
 	preload(L, "veena.version", open_version);
 	preload(L, "veena.program", open_program);
@@ -194,7 +196,7 @@ static int run_main(lua_State *L)
 	preload(L, "veena.pages", open_pages);
 	preload(L, "veena.topic_options", open_topic_options);
 
-	const struct embedded_file *f = find_embedded("lua/main.lua");
+	const struct embedded_file *f = find_embedded("lua/shell/main.lua");
 	if (!f)
 		return luaL_error(L, "this binary was built without its Lua");
 	if (load_embedded(L, f) != LUA_OK)

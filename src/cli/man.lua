@@ -5,9 +5,9 @@
 --
 -- The build does it (`make man`).
 
-local help = require "veena.help"
-local options = require "veena.options"
-local verbs = require "veena.verbs"
+local help = require "veena.shell.help"
+local options = require "veena.shell.options"
+local verbs = require "veena.shell.verbs"
 local version = require "veena.version"
 
 -- Text as text: a line must not begin as a request, and `-` is a minus sign that can be copied.

@@ -6,7 +6,6 @@
 #ifndef CLI_OFFLINE_H
 #define CLI_OFFLINE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

@@ -7,8 +7,6 @@
 #ifndef CLI_PID1_H
 #define CLI_PID1_H
 
-#include <stdbool.h>
-
 #define PID1_ARGUMENT "__init"
 
 /* Returns true in the child, or false with errno. The parent becomes `veena __init CHILD`. */

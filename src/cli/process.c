@@ -2,9 +2,9 @@
 #include <fcntl.h>
 #include <lauxlib.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -162,6 +162,12 @@ static int process_make_private(lua_State *L)
 	return luaL_fileresult(L, prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) == 0, NULL);
 }
 
+/* lock(fd) -> true, or nil and a message. It does not wait, and the lock lasts until the descriptor is closed. */
+static int process_lock(lua_State *L)
+{
+	return luaL_fileresult(L, flock((int)luaL_checkinteger(L, 1), LOCK_EX | LOCK_NB) == 0, NULL);
+}
+
 /* reap() collects every child that has exited. */
 static int process_reap(lua_State *L)
 {
@@ -227,6 +233,7 @@ int cli_open_process(lua_State *L)
 		{ "exit_now", process_exit_now },
 		{ "become_supervisor", process_become_supervisor },
 		{ "make_private", process_make_private },
+		{ "lock", process_lock },
 		{ "reap", process_reap },
 		{ "abstract_socket", process_abstract_socket },
 		{ "peer", process_peer },

@@ -7,7 +7,6 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdnoreturn.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -73,7 +72,7 @@ static void exec_command(const struct reaper_command *c)
 	execvpe(c->argv[0], c->argv, c->env);
 }
 
-static noreturn void fail_to_run(const struct reaper_command *c)
+[[noreturn]] static void fail_to_run(const struct reaper_command *c)
 {
 	/* The worker found the file when it started, so it is more likely the interpreter that is missing. */
 	const char *advice =
@@ -178,7 +177,7 @@ static void await_descendants(pid_t command, pid_t supervisor)
 	buf_fini(&run.terminated);
 }
 
-static noreturn void run_reaper(const struct reaper_command *c, pid_t supervisor)
+[[noreturn]] static void run_reaper(const struct reaper_command *c, pid_t supervisor)
 {
 	/* SIGCONT announces the supervisor's death even to a reaper that is stopped. Until that is arranged, the reaper
 	 * stays in the supervisor's process group, which the worker kills. */

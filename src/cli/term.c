@@ -153,6 +153,18 @@ static int term_quantity(lua_State *L)
 	return 2;
 }
 
+/* parse_time(text, format) -> the Unix seconds of a UTC time in a format of strptime(3), or nil. */
+static int term_parse_time(lua_State *L)
+{
+	struct tm date = { 0 };
+	const char *rest = strptime(luaL_checkstring(L, 1), luaL_checkstring(L, 2), &date);
+	if (rest && *rest == '\0')
+		lua_pushinteger(L, timegm(&date));
+	else
+		lua_pushnil(L);
+	return 1;
+}
+
 int cli_open_term(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
@@ -165,6 +177,7 @@ int cli_open_term(lua_State *L)
 		{ "now", term_now },
 		{ "monotonic", term_monotonic },
 		{ "quantity", term_quantity },
+		{ "parse_time", term_parse_time },
 		{ "peek_line", term_peek_line },
 		{ NULL, NULL },
 	};

@@ -6,7 +6,6 @@
 #ifndef CODEC_BASE64_H
 #define CODEC_BASE64_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/bytes.h"
@@ -17,7 +16,7 @@ static inline size_t base64_size(size_t n)
 	return (n + 2) / 3 * 4;
 }
 
-void base64_encode(char *out, struct str bytes); /* writes base64_size(bytes.len) characters, no NUL */
+void base64_encode(char *out, struct str bytes); /* writes base64_size(bytes.len) characters, and a NUL */
 
 /* `out` holds at least text.len / 4 * 3 bytes; *out_len is how many were written. False: not strict base64. */
 bool base64_decode(void *out, size_t *out_len, struct str text);

@@ -15,7 +15,6 @@
 #ifndef CODEC_FIELD_H
 #define CODEC_FIELD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -222,7 +221,6 @@ MUST_CHECK int record_read_mp(const struct record_type *t, const void *bytes, si
  * zero. Never for log entries, which every release must read alike. */
 MUST_CHECK int record_read_mp_extensible(const struct record_type *t, const void *bytes, size_t len, struct arena *a,
                                          void *out, struct err *e);
-struct record_type record_without_added(const struct record_type *t);
 /* The same, but it keeps the added fields up to the last one that `rec` has. */
 struct record_type record_trim_added(const struct record_type *t, const void *rec);
 

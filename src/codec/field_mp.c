@@ -247,12 +247,12 @@ static void read_value(struct in *in, const struct field *f, void *m)
 	assert(0 && "field kind");
 }
 
-struct record_type record_without_added(const struct record_type *t)
+static size_t count_required(const struct record_type *t)
 {
-	struct record_type original = *t;
-	while (original.count > 0 && t->fields[original.count - 1].flags & FIELD_ADDED)
-		original.count--;
-	return original;
+	size_t count = t->count;
+	while (count > 0 && t->fields[count - 1].flags & FIELD_ADDED)
+		count--;
+	return count;
 }
 
 struct record_type record_trim_added(const struct record_type *t, const void *rec)
@@ -272,7 +272,7 @@ static void read_fields(struct in *in, const struct record_type *t, void *out)
 	size_t count = t->count;
 	if (in->extensible) {
 		count = mp_read_array(&in->r);
-		if (count < record_without_added(t).count)
+		if (count < count_required(t))
 			mp_read_fail(&in->r, "too few fields");
 	} else {
 		mp_read_array_of(&in->r, count);

@@ -11,7 +11,6 @@
 #ifndef CODEC_JSON_H
 #define CODEC_JSON_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

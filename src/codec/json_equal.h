@@ -16,8 +16,6 @@
 #ifndef CODEC_JSON_EQUAL_H
 #define CODEC_JSON_EQUAL_H
 
-#include <stdbool.h>
-
 #include "base/arena.h"
 #include "base/bytes.h"
 

@@ -185,7 +185,7 @@ void json_put_base64(struct json_writer *w, struct str bytes)
 	before_value(w);
 	buf_putc(w->out, '"');
 	const size_t n = base64_size(bytes.len);
-	base64_encode((char *)buf_reserve(w->out, n), bytes);
+	base64_encode((char *)buf_reserve(w->out, n + 1), bytes);
 	buf_advance(w->out, n);
 	buf_putc(w->out, '"');
 }

@@ -11,7 +11,6 @@
 #ifndef CODEC_MP_H
 #define CODEC_MP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef CODEC_UTF8_H
 #define CODEC_UTF8_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 #define CONTROL_CONFIG_ERRORS_H
 
 #include "base/arena.h"
-#include "control/sandbox/sandbox.h"
+#include "sandbox/sandbox.h"
 
 #define CONFIG_CHUNK "config" /* Lua would shorten a long path. */
 #define CONFIG_EXAMPLE "return { id = \"n1\" }"

@@ -16,6 +16,8 @@ static bool queue_policy_request(void *arg, struct svc_policy_question *q)
 	struct control *c = arg;
 	if (atomic_load(&c->shared.leading) == 0)
 		return false;
+	if (q->ask == SVC_ASK_ROLLBACK)
+		return queue_put(c->requests.rollbacks, &q);
 	return queue_put(q->ask == SVC_ASK_ADMIT || q->ask == SVC_ASK_ALLOWED ? c->requests.admissions.queue
 	                                                                      : c->passes.questions,
 	                 &q);
@@ -57,7 +59,10 @@ struct control *control_new(const struct control_options *o)
 	c->reports = o->reports;
 	memcpy(c->flags, o->flags, sizeof(c->flags));
 	c->decisions = decisions_new(DECISIONS_SAW_BYTES);
-	lane_shared_init(&c->shared, &server_host, c, node_fsm(o->node));
+	c->host = server_host;
+	c->host.serve_trial = o->serve_trial;
+	lane_shared_init(&c->shared, &c->host, c, node_fsm(o->node));
+	c->shared.pool = o->pool;
 	pthread_mutex_init(&c->heartbeats.lock, NULL);
 	requests_init(&c->requests, c, o->policy_dir);
 	init_background_lane(c, &c->passes, o->policy_dir);
@@ -65,6 +70,7 @@ struct control *control_new(const struct control_options *o)
 	attach_lane(c, &c->requests.lane);
 	attach_lane(c, &c->passes.lane);
 	attach_lane(c, &c->failover.lane);
+	node_set_policies_loaded(o->node, 0);
 	node_on_leadership(o->node, on_leadership, c);
 	svc_set_placer(requests_place, &c->requests);
 	svc_set_schema_judge(queue_schema_check, c->requests.schemas);

@@ -11,7 +11,6 @@
 #ifndef CONTROL_CONTROL_H
 #define CONTROL_CONTROL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/wake.h"
@@ -21,13 +20,16 @@
 enum control_lane { CONTROL_REQUESTS, CONTROL_PASSES, CONTROL_FAILOVER, CONTROL_LANE_COUNT };
 
 struct control;
+struct passes;
 
 struct control_options {
 	struct node *node;
 	struct fsm_reports *reports;   /* of svc_shared_reports; may be NULL */
 	struct fsm_progress *log_ends; /* of svc_shared_log_ends; may be NULL */
+	struct pool *pool;             /* for tests on random clusters; may be NULL */
 	const char *policy_dir;        /* NULL: only what is shipped; borrowed for the call */
 	const int64_t *flags;          /* by enum fsm_setting: the values of settings that are not patched; copied */
+	void (*serve_trial)(struct passes *p); /* Runs the trials of policies; see trial/policy_try.h. */
 };
 
 /* Before the threads start: registers the placer, the judge and what it says of itself (service/hooks.h), a watcher of

@@ -17,6 +17,7 @@ struct requests {
 	uint64_t forming_since_ms; /* 0: not forming when last looked */
 	raft_index awaited_index;  /* the log's end when the waiting requests first lacked members; 0: they do not */
 	struct queue *schemas;     /* of struct svc_schema_question * */
+	struct queue *rollbacks;   /* of struct svc_policy_question * */
 	struct admissions admissions;
 };
 
@@ -25,9 +26,12 @@ struct control {
 	char *policy_dir; /* NULL: there is none */
 	struct fsm_reports *reports;
 	struct fsm_progress *log_ends;
-	int64_t flags[FSM_SETTING_COUNT];  /* values of the settings that are not patched */
-	_Atomic uint64_t leading_since_ms; /* monotonic */
+	int64_t flags[FSM_SETTING_COUNT];   /* values of the settings that are not patched */
+	_Atomic raft_index loaded_policies; /* the version of FSM_DOMAIN_POLICIES that the failover lane has loaded */
+	_Atomic bool has_loaded_policies;   /* That has been the newest one since this server caught up. */
+	_Atomic uint64_t leading_since_ms;  /* monotonic */
 	struct decisions *decisions;
+	struct lane_host host; /* server_host, with the options' serve_trial */
 	struct lane_shared shared;
 	struct requests requests;
 	struct passes passes, failover;
@@ -46,7 +50,6 @@ bool requests_place(void *arg, struct svc_placement *p); /* the svc_placer; arg 
 
 extern const struct lane_host server_host; /* Its state is the struct control. */
 
-void policy_try_turn(struct passes *p);  /* serves one smoke test or trial run, on the lane's open view */
 void report_register(struct control *c); /* offers status and metrics to the service */
 
 #endif /* CONTROL_CONTROL_INTERNAL_H */

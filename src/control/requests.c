@@ -23,6 +23,7 @@ void requests_init(struct requests *r, struct control *c, const char *policy_dir
 	r->control = c;
 	lane_init(&r->lane, &c->shared, policy_set_new(policy_dir));
 	r->queue = queue_new(REQUESTS_MAX, sizeof(struct svc_placement *), &r->lane.wake);
+	r->rollbacks = queue_new(REQUESTS_MAX, sizeof(struct svc_policy_question *), &r->lane.wake);
 	r->admissions.queue = queue_new(ADMISSIONS_MAX, sizeof(struct svc_policy_question *), &r->lane.wake);
 	r->has_dir = policy_dir != NULL;
 	r->schemas = queue_new(REQUESTS_MAX, sizeof(struct svc_schema_question *), &r->lane.wake);
@@ -192,9 +193,12 @@ uint64_t requests_turn(struct requests *r, uint64_t now_ms)
 	lane_refresh(&r->lane, now_ms);
 	if (r->has_dir)
 		node_set_policies(r->control->node, policy_files_digest());
+	const uint64_t rollback_ms = rollback_turn(&r->lane, r->rollbacks, now_ms);
 	const uint64_t admit_ms = admission_turn(&r->lane, &r->admissions, now_ms),
 		       place_ms = placements_turn(r, now_ms);
 	uint64_t next_ms = admit_ms < place_ms ? admit_ms : place_ms;
+	if (rollback_ms < next_ms)
+		next_ms = rollback_ms;
 	if (r->has_dir && next_ms > now_ms + FILES_EVERY_MS)
 		next_ms = now_ms + FILES_EVERY_MS;
 	/* One at a time, so that a create behind many documents does not wait for all of them. */
@@ -217,6 +221,9 @@ void requests_fini(struct requests *r)
 	while (queue_take(r->admissions.queue, &q))
 		svc_policy_question_unref(q);
 	queue_free(r->admissions.queue);
+	while (queue_take(r->rollbacks, &q))
+		svc_policy_question_unref(q);
+	queue_free(r->rollbacks);
 	svc_policy_question_unref(r->admissions.head);
 	struct svc_schema_question *schema;
 	while (queue_take(r->schemas, &schema))

@@ -105,10 +105,28 @@ static bool is_foreign(struct str name)
 	return str_starts(name, STR_LIT("SERVICE_")) || str_starts(name, STR_LIT("PORT_"));
 }
 
+static bool is_plain_logins(const char *text)
+{
+	return str_starts(str_of(text), STR_LIT(CONFIG_PLAIN_LOGINS "="));
+}
+
+static int read_plain_logins(struct config *c, char *const *env, struct err *e)
+{
+	for (struct variable v; *env; env++) {
+		if (!is_plain_logins(*env) || !read_variable(c, *env, &v) || !v.value[0])
+			continue;
+		if (!config_parse_bool(v.value, &c->allow_plain_logins))
+			return err_set(e, ERR_INVALID, CONFIG_PLAIN_LOGINS " must be 1 or 0");
+	}
+	return 0;
+}
+
 /* The value is not logged, because it may be a secret. */
 static void warn_ignored(struct config *c, char *const *env)
 {
 	for (struct variable v; *env; env++) {
+		if (is_plain_logins(*env))
+			continue;
 		if (read_variable(c, *env, &v) && (v.setting ? !v.value[0] : !is_foreign(v.name)))
 			log_warn("config.ignored", "variable=%s reason=\"%s\"",
 			         arena_printf(&c->arena, ENV_PREFIX STR_FMT, STR_ARG(v.name)),
@@ -221,6 +239,8 @@ int config_load(struct config *c, int argc, char *const *argv, char *const *env,
 		rc = assign_file(c, e);
 	if (!rc)
 		rc = assign_environment(c, env, false, e);
+	if (!rc)
+		rc = read_plain_logins(c, env, e);
 	for (size_t i = 0; !rc && i < flags.count; i++)
 		rc = config_assign(c, &flags.items[i], e);
 	log_configure((enum log_level)c->log_level, (enum log_format)c->log_format);

@@ -8,7 +8,6 @@
 #ifndef DAEMON_CONFIG_H
 #define DAEMON_CONFIG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -26,6 +25,9 @@
 #define CONFIG_SECRET_MIN 16   /* bytes of a cluster secret */
 #define CONFIG_SECRET_MAX 1024 /* likewise */
 #define CONFIG_SETTINGS_MAX 64
+/* Only a variable, and not a row of the table: 0.8.0 ignores an unknown variable but refuses an unknown flag or key, so
+ * no other form would survive a rollback. */
+#define CONFIG_PLAIN_LOGINS "VEENA_ALLOW_PLAIN_LOGINS"
 
 enum config_layer { CONFIG_DEFAULT, CONFIG_FILE, CONFIG_ENVIRONMENT, CONFIG_FLAG };
 
@@ -49,6 +51,7 @@ struct config {
 
 	/* as set */
 	bool dev, bootstrap, allow_second_cluster, learner, own_partitions, auth, allow_insecure;
+	bool allow_plain_logins; /* from CONFIG_PLAIN_LOGINS */
 	bool remote_hop_encrypted;
 	struct config_list remote_hosts, remote_ports;
 	struct config_list trusted_proxies, allowed_hosts;
@@ -86,6 +89,8 @@ struct config {
  * version asked for, nothing is checked. ERR_INVALID: one sentence about the first thing that is wrong. Log level and
  * format are set as far as they were read, so that the refusal itself is logged as asked. */
 MUST_CHECK int config_load(struct config *c, int argc, char *const *argv, char *const *env, struct err *e);
+/* Does an option name a file to read that does not exist? Also after config_load has failed. */
+bool config_names_missing_file(const struct config *c);
 void config_fini(struct config *c);
 
 void config_print(const struct config *c, FILE *out); /* each setting, its value and where it comes from */
@@ -99,7 +104,6 @@ bool config_is_set(const struct config *c, const char *name);
 struct net_secrets config_secrets(const struct config *c); /* borrowed from `c` */
 /* What the cluster's settings are, as long as this server leads and nobody patched them. */
 void config_settings(const struct config *c, int64_t out[FSM_SETTING_COUNT]);
-bool config_is_exposed(const char *addr); /* not loopback; of an address that was checked */
 
 /* Reads a small file whole. ERR_IO, ERR_TOO_LARGE (more than `max` bytes) with the path. */
 MUST_CHECK int config_read_file(const char *path, void *out, size_t max, size_t *len, struct err *e);

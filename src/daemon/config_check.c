@@ -209,9 +209,14 @@ static int read_secrets(struct config *c, struct err *e)
 	return rc;
 }
 
-bool config_is_exposed(const char *addr)
+static int check_plain_logins(const struct config *c, struct err *e)
 {
-	return !is_loopback(addr);
+	if (!c->auth || c->tls_cert || is_loopback(c->http) || c->allow_plain_logins || c->allow_insecure)
+		return 0;
+	return err_set(e, ERR_INVALID,
+	               "--http %s: passwords and tokens would cross the network without TLS; set --tls-cert and "
+	               "--tls-key, or set " CONFIG_PLAIN_LOGINS "=1 behind a TLS proxy or on a trusted network",
+	               c->http);
 }
 
 /* ---- certificates ---- */
@@ -411,6 +416,10 @@ static void raise_max_entry_type(struct config *c)
 
 int config_check(struct config *c, struct err *e)
 {
+	if (command_limit_is_retired(c->max_entry_type))
+		return err_set(e, ERR_INVALID,
+		               "--max-entry-type %" PRIu64 " " COMMAND_RETIRED_TEXT "; then use %d, or omit the option",
+		               c->max_entry_type, COMMAND_PREVIOUS_MAX);
 	raise_max_entry_type(c);
 	int rc = check_dev(c, e);
 	if (!rc)
@@ -425,6 +434,8 @@ int config_check(struct config *c, struct err *e)
 		rc = check_exposure(c, e);
 	if (!rc)
 		rc = read_secrets(c, e);
+	if (!rc)
+		rc = check_plain_logins(c, e);
 	if (!rc)
 		rc = config_read_password("admin-password-file", c->admin_password_file, c->admin_password, e);
 	if (!rc)

@@ -46,6 +46,7 @@ struct config_value {
 void config_set_defaults(struct config *c);
 const struct setting *config_find(struct str name);   /* NULL: there is none */
 bool config_is_file_setting(const struct setting *s); /* --config itself */
+bool config_parse_bool(const char *text, bool *out);  /* false: it is no word for on or off */
 bool config_takes_many(const struct setting *s);
 void config_describe(const struct setting *s, char *out, size_t cap); /* what is allowed, in words */
 MUST_CHECK int config_assign(struct config *c, const struct config_value *v, struct err *e);

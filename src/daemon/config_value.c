@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <string.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "model/commands.h"
@@ -42,14 +43,14 @@ static const struct setting settings[] = {
 	{ "learner", KIND_SWITCH, AT(learner), .help = "Join as a permanent non-voting member" },
 	{ "bootstrap", KIND_SWITCH, AT(bootstrap), .help = "Form a new one-node cluster that others can join" },
 	{ "allow-second-cluster", KIND_SWITCH, AT(allow_second_cluster),
-	  .help = "Serve a restored, recovered or imported state although another cluster has or had a leader" },
+	  .help = "Serve although this server is blocked or obsolete. A restored state becomes a separate copy" },
 	{ "min-voters", KIND_NUMBER, AT(min_voters), 1, RAFT_SERVERS_MAX, .value = "N",
 	  .help = "Refuse to remove a server if fewer voters would remain" },
 
 	{ "auth", KIND_ON_OFF, AT(auth), .value = "on|off", .help = "Require clients to authenticate",
 	  .group = "Security" },
 	{ "admin-password-file", KIND_PATH, AT(admin_password_file), .value = "FILE",
-	  .help = "Initial password of the user admin", .default_text = "generated and logged once" },
+	  .help = "Initial password of the user admin", .default_text = "generated into admin-password in --data" },
 	{ "admin-recovery-file", KIND_PATH, AT(admin_recovery_file), .value = "FILE",
 	  .help = "Temporary password of admin on this node, to reset a lost one" },
 	{ "cluster-secret-file", KIND_PATH, AT(cluster_secret_file), .value = "FILE",
@@ -57,7 +58,8 @@ static const struct setting settings[] = {
 	{ "cluster-secret-previous-file", KIND_PATH, AT(cluster_secret_previous_file), .value = "FILE",
 	  .help = "Old cluster secret to accept during a rotation" },
 	{ "allow-insecure", KIND_SWITCH, AT(allow_insecure),
-	  .help = "Allow non-loopback addresses without authentication or mTLS" },
+	  .help = "Allow non-loopback addresses without authentication, TLS or mTLS; to allow only logins without TLS, "
+	          "set " CONFIG_PLAIN_LOGINS "=1" },
 	{ "tls-cert", KIND_PATH, AT(tls_cert), .value = "FILE",
 	  .help = "HTTPS certificate chain (PEM); reloaded when it changes, and on SIGHUP" },
 	{ "tls-key", KIND_PATH, AT(tls_key), .value = "FILE", .help = "Private key for --tls-cert" },
@@ -69,7 +71,9 @@ static const struct setting settings[] = {
 	  .help = "CA that signs this cluster's node certificates and no others" },
 
 	{ "own-partitions", KIND_ON_OFF, AT(own_partitions), .value = "on|off",
-	  .help = "Place partitions on this server, for a co-located broker", .group = "Partitions and policies" },
+	  .help = "Place partitions on this server",
+	  .default_text = "only while the cluster has no broker, or one runs beside it",
+	  .group = "Partitions and policies" },
 	{ "tag", KIND_TAGS, AT(tags), .value = "KEY=VALUE", .help = "Tag for this server's member record; repeatable" },
 	{ "policy-dir", KIND_PATH, AT(policy_dir), .value = "DIR",
 	  .help = "Directory of policies that override the built-in ones" },
@@ -125,7 +129,8 @@ static const struct setting settings[] = {
 	{ "sync", KIND_WORD, AT(sync), .words = sync_words, .value = "log|fsm",
 	  .help = "Sync only the log on each write (log), or the database too (fsm)" },
 	{ "max-entry-type", KIND_NUMBER, AT(max_entry_type), 1, COMMAND_MAX, .value = "N",
-	  .help = "Use entry types only up to N, so that an upgrade stays reversible" },
+	  .help = "Use entry types only up to N, so that an upgrade stays reversible; 169 is for 0.8.0, and 38 to 168 "
+	          "are refused" },
 
 	{ "log-level", KIND_WORD, AT(log_level), .words = level_words, .value = "error|warn|info|debug",
 	  .help = "Minimum severity to log", .group = "General" },
@@ -165,6 +170,18 @@ const struct setting *config_find(struct str name)
 bool config_is_file_setting(const struct setting *s)
 {
 	return s->kind == KIND_PATH && s->offset == offsetof(struct config, config_file);
+}
+
+bool config_names_missing_file(const struct config *c)
+{
+	for (const struct setting *s = settings; s < settings + ARRAY_LEN(settings); s++) {
+		if (s->kind != KIND_PATH || s->offset == offsetof(struct config, data))
+			continue;
+		const char *path = *(const char *const *)(const void *)((const char *)c + s->offset);
+		if (path && access(path, F_OK) != 0)
+			return true;
+	}
+	return false;
 }
 
 bool config_takes_many(const struct setting *s)
@@ -226,16 +243,21 @@ static int refuse_value(const struct config_value *v, const char *value, const c
 	               log_quote(shown, sizeof(shown), value, strlen(value)), why, allowed);
 }
 
-static int set_bool(const struct config_value *v, bool *out, struct err *e)
+bool config_parse_bool(const char *text, bool *out)
 {
 	static const char *const yes[] = { "on", "true", "1" }, *const no[] = { "off", "false", "0" };
 	for (size_t i = 0; i < ARRAY_LEN(yes); i++) {
-		if (strcmp(v->value, yes[i]) == 0 || strcmp(v->value, no[i]) == 0) {
-			*out = strcmp(v->value, yes[i]) == 0;
-			return 0;
+		if (strcmp(text, yes[i]) == 0 || strcmp(text, no[i]) == 0) {
+			*out = strcmp(text, yes[i]) == 0;
+			return true;
 		}
 	}
-	return refuse_value(v, v->value, "is not allowed", e);
+	return false;
+}
+
+static int set_bool(const struct config_value *v, bool *out, struct err *e)
+{
+	return config_parse_bool(v->value, out) ? 0 : refuse_value(v, v->value, "is not allowed", e);
 }
 
 static int set_number(const struct config_value *v, uint64_t *out, struct err *e)
@@ -442,7 +464,10 @@ void config_print(const struct config *c, FILE *out)
 		if (s->flag_only)
 			continue;
 		(void)fprintf(out, "%-20s ", s->name);
-		print_value(c, s, "-", out);
+		if (s->offset == offsetof(struct config, own_partitions) && c->layer[i] == CONFIG_DEFAULT)
+			(void)fputc('-', out); /* It acts neither as "on" nor as "off". */
+		else
+			print_value(c, s, "-", out);
 		(void)fprintf(out, "  (%s)\n", layers[c->layer[i]]);
 	}
 	(void)fputs("the configuration is valid\n", out);

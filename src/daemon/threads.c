@@ -104,7 +104,7 @@ static void choose_pace(struct threads *t, uint64_t now)
 /* Each thread that a write goes through, before it looks for work. */
 static void keep_pace(struct threads *t)
 {
-	static _Thread_local int policy = SCHED_OTHER;
+	static thread_local int policy = SCHED_OTHER;
 	const int wanted = atomic_load_explicit(&t->many_writes, memory_order_relaxed) ? SCHED_BATCH : SCHED_OTHER;
 	if (policy == wanted)
 		return;

@@ -34,6 +34,7 @@
 #include "node/node.h"
 #include "store/mark.h"
 #include "store/store.h"
+#include "trial/policy_try.h"
 
 #define LOOK_MS 500           /* how often the main thread looks whether the node still applies */
 #define DRAIN_LOOK_MS 10      /* likewise, whether leadership is handed over */
@@ -69,9 +70,10 @@ static enum exit_status refuse(enum exit_status status, const struct err *e)
 	return status;
 }
 
-static enum exit_status status_of_port(int code)
+/* The unit gives up on invalid settings, but a missing file may only be on a late mount. */
+static enum exit_status status_of_config(const struct config *c)
 {
-	return code == ERR_INVALID ? EXIT_SETTINGS : EXIT_FAILED;
+	return !c->check_only && config_names_missing_file(c) ? EXIT_FAILED : EXIT_SETTINGS;
 }
 
 static enum exit_status status_of_open(int code)
@@ -113,6 +115,13 @@ static void raise_limits(void)
 	          http_default_connections());
 }
 
+/* Leaving the cluster and finishing the requests in flight may each take this long. The rest is for closing the files.
+ */
+static uint32_t shutdown_step_ms(const struct config *c)
+{
+	return (uint32_t)c->shutdown_timeout_s * 400;
+}
+
 static int open_node(struct daemon *d, struct err *e)
 {
 	const struct config *c = &d->config;
@@ -130,8 +139,10 @@ static int open_node(struct daemon *d, struct err *e)
 		.learner = c->learner,
 		.bootstrap = c->bootstrap,
 		.auth = c->auth,
+		.admits_no_server = c->auth && !c->secret.len && !c->cluster_tls,
 		.own_partitions = c->own_partitions,
-		.yields_to_brokers = c->dev && !(c->own_partitions && config_is_set(c, "own-partitions")),
+		.yields_to_brokers = !(c->own_partitions && config_is_set(c, "own-partitions")),
+		.vacates = c->dev,
 		.tags_json = c->tags_json,
 		.build = embedded_version,
 		.max_entry_type = (uint32_t)c->max_entry_type,
@@ -146,6 +157,7 @@ static int open_node(struct daemon *d, struct err *e)
 		.map_gib = (uint32_t)c->map_gib,
 		.sync_fsm = c->sync == 1,
 		.founder_wait_ms = c->secret.len || c->cluster_tls ? FOUNDER_WAIT_MS : 0,
+		.stop_wait_ms = shutdown_step_ms(c) * 3 / 4,
 		.rival_wait_ms = RIVAL_WAIT_MS,
 		.allow_second_cluster = c->allow_second_cluster,
 		.room_reserve = NODE_ROOM_RESERVE,
@@ -176,12 +188,6 @@ static size_t client_connections(const struct config *c)
 		         "limit=%zu remedy=\"raise the limit of open files to allow --http-connections\"",
 		         (size_t)available);
 	return wanted < available ? wanted : (size_t)available;
-}
-
-/* The leadership transfer and the requests in flight may each take this long. The rest is for closing the files. */
-static uint32_t shutdown_step_ms(const struct config *c)
-{
-	return (uint32_t)c->shutdown_timeout_s * 400;
 }
 
 static int open_http(struct daemon *d, struct err *e)
@@ -230,7 +236,9 @@ static void open_control(struct daemon *d)
 	const struct control_options o = { .node = d->node,
 		                           .reports = svc_shared_reports(http_server_service(d->http)),
 		                           .log_ends = svc_shared_log_ends(http_server_service(d->http)),
+		                           .pool = d->pool,
 		                           .policy_dir = c->policy_dir,
+		                           .serve_trial = policy_try_turn,
 		                           .flags = flags };
 	d->control = control_new(&o);
 }
@@ -255,11 +263,6 @@ static void open_net(struct daemon *d)
 /* What works and will surprise later. */
 static void tell_trust(const struct config *c)
 {
-	if (c->auth && !c->tls && config_is_exposed(c->http))
-		log_warn("start.plain",
-		         "http=%s note=\"passwords cross the network unencrypted; set --tls-cert and --tls-key, or use "
-		         "a TLS proxy\"",
-		         c->http);
 	if (c->admin_recovery_file)
 		log_warn("start.admin_recovery", "note=\"admin can log in with the recovery password; run veena users "
 		                                 "passwd admin, then restart without --admin-recovery-file\"");
@@ -294,7 +297,7 @@ static enum exit_status start(struct daemon *d)
 	if (!rc)
 		rc = net_listen(c->cluster, &d->cluster_fd, &e);
 	if (rc)
-		return refuse(status_of_port(rc), &e);
+		return refuse(EXIT_FAILED, &e);
 
 	/* The lock, whose directory this is, the log and the database. The node decides here whether and how it may
 	 * start; afterwards files have changed. Its gate for creates is shut before anybody is listened to. */
@@ -446,7 +449,7 @@ int main(int argc, char **argv)
 	return_large_blocks();
 	limit_heaps();
 	if (config_load(&d.config, argc, argv, environ, &e)) {
-		status = refuse(EXIT_SETTINGS, &e);
+		status = refuse(status_of_config(&d.config), &e);
 	} else if (d.config.help) {
 		config_print_help(stdout);
 	} else if (d.config.version) {

@@ -17,7 +17,6 @@
  */
 #include <assert.h>
 #include <inttypes.h>
-#include <stdalign.h>
 #include <string.h>
 
 #include "base/fault.h"
@@ -122,6 +121,7 @@ static bool has_clean_text(const struct record_type *t, const void *command)
 int fsm_run_command(struct apply *a, unsigned type, const void *command)
 {
 	fsm_command_fn *run = fsm_command_of(type);
+	a->type = type;
 	return run ? run(a, command) : FSM_UNSUPPORTED;
 }
 

@@ -98,7 +98,8 @@ static int check_packed(struct check *c, const struct topic_state *t, struct str
 	if (rc)
 		return failed(c, rc);
 	c->expected[STORE_X_LABELS] += !topic_extra_is_default(&extra);
-	if (t->packed.replicated != (extra.replicas > 1) || t->packed.stateless != extra.stateless)
+	if (t->packed.replicated != (extra.replicas > 1) || t->packed.stateless != extra.stateless ||
+	    t->packed.stopped != extra.stopped)
 		return wrong(c, STORE_X_TOPIC, t->rec.name, "the replication flag does not match the topic's settings");
 	buf_clear(&c->scratch);
 	fsm_put_topic_tail(&t->rec, &extra, &c->scratch);

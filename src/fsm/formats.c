@@ -23,7 +23,8 @@ const struct fsm_format_info fsm_formats[FSM_FORMAT_NEWEST + 1] = {
 	[FSM_FORMAT_5] = { CMD_MIGRATE_5, CMD_SERVER_CHANGE, STORE_X_RESUMED + 1 },
 	[FSM_FORMAT_6] = { CMD_MIGRATE_6, CMD_RECOVERY_PROVISIONAL, STORE_X_RESUMED + 1 },
 	[FSM_FORMAT_7] = { CMD_MIGRATE_7, CMD_POLICY_PUSH_7, STORE_X_RESUMED + 1 },
-	[FSM_FORMAT_8] = { CMD_MIGRATE_8, COMMAND_MAX, STORE_DB_COUNT },
+	[FSM_FORMAT_8] = { CMD_MIGRATE_8, CMD_SHARDS_PAUSE, STORE_X_RESUMED + 1 },
+	[FSM_FORMAT_9] = { CMD_MIGRATE_9, COMMAND_MAX, STORE_DB_COUNT },
 };
 
 /* In order of format. The stored position refers to this table, so rows of a released format never change. */
@@ -44,6 +45,9 @@ static const struct backfill {
 	{ FSM_FORMAT_2, STORE_X_REPLICAS, redundancy_backfill },
 	{ FSM_FORMAT_3, STORE_X_REPLICAS, handover_backfill },
 	{ FSM_FORMAT_4, STORE_X_REPLICAS, slots_backfill },
+	{ FSM_FORMAT_9, STORE_SCHEMAS, NULL },
+	{ FSM_FORMAT_9, STORE_X_SETTINGS, NULL },
+	{ FSM_FORMAT_9, STORE_X_CONTROL, NULL },
 };
 
 enum fsm_format fsm_format_of_type(uint32_t type)
@@ -137,47 +141,11 @@ static int migrate(struct apply *a, enum fsm_format target, uint32_t rows)
 	return fsm_put(a, STORE_X_STATE, KEY_MIGRATION, (struct str){ row, HEADER + at.key.len }, 0);
 }
 
-int fsm_migrate_to_2(struct apply *a, const void *command)
+int fsm_migrate(struct apply *a, const void *command)
 {
 	const struct cmd_migrate *c = command;
-	return migrate(a, FSM_FORMAT_2, c->rows);
-}
-
-int fsm_migrate_to_3(struct apply *a, const void *command)
-{
-	const struct cmd_migrate *c = command;
-	return migrate(a, FSM_FORMAT_3, c->rows);
-}
-
-int fsm_migrate_to_4(struct apply *a, const void *command)
-{
-	const struct cmd_migrate *c = command;
-	return migrate(a, FSM_FORMAT_4, c->rows);
-}
-
-int fsm_migrate_to_5(struct apply *a, const void *command)
-{
-	const struct cmd_migrate *c = command;
-	return migrate(a, FSM_FORMAT_5, c->rows);
-}
-
-int fsm_migrate_to_6(struct apply *a, const void *command)
-{
-	const struct cmd_migrate *c = command;
-	const int rc = migrate(a, FSM_FORMAT_6, c->rows);
-	if (rc == 0 && !is_judging(a))
+	const int rc = migrate(a, fsm_format_of_type(a->type), c->rows);
+	if (rc == 0 && a->type == CMD_MIGRATE_6 && !is_judging(a))
 		fsm_touch(a, FSM_DOMAIN_MEMBERS); /* Whether a stopped broker awaits a verdict depends on the format. */
 	return rc;
-}
-
-int fsm_migrate_to_7(struct apply *a, const void *command)
-{
-	const struct cmd_migrate *c = command;
-	return migrate(a, FSM_FORMAT_7, c->rows);
-}
-
-int fsm_migrate_to_8(struct apply *a, const void *command)
-{
-	const struct cmd_migrate *c = command;
-	return migrate(a, FSM_FORMAT_8, c->rows);
 }

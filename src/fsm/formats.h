@@ -9,7 +9,6 @@
 #ifndef FSM_FORMATS_H
 #define FSM_FORMATS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "store/store.h"
@@ -25,7 +24,8 @@ enum fsm_format {
 	FSM_FORMAT_6,     /* release 0.6.0 */
 	FSM_FORMAT_7,     /* release 0.7.0 */
 	FSM_FORMAT_8,     /* release 0.8.0 */
-	FSM_FORMAT_NEWEST = FSM_FORMAT_8,
+	FSM_FORMAT_9,     /* release 0.9.0 */
+	FSM_FORMAT_NEWEST = FSM_FORMAT_9,
 };
 
 struct fsm_format_info {

@@ -18,7 +18,6 @@
 #ifndef FSM_FSM_H
 #define FSM_FSM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -117,6 +116,7 @@
 	X(IS_WORKER, 97, "is_worker")                   /* hint.name = the worker; the command is for brokers */       \
 	X(NOT_SERVED, 98, "not_served")                 /* hint.name = the member that is no worker of the topic */    \
 	X(WORKER_LIMIT, 99, "worker_limit")                                                                            \
+	X(STOPPED, 102, "stopped")            /* the topic is stopped */                                               \
 	X(PAUSED, 101, "paused")              /* the policy was paused after it had decided */                         \
 	X(STALE_VERSION, 57, "stale_version") /* the assignment changed */                                             \
 	X(LEASE_ACTIVE, 58, "lease_active")   /* hint.name = the member that may still write */

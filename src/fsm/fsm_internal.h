@@ -8,7 +8,6 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -114,6 +113,7 @@ struct apply {
 	struct arena *arena; /* of the entry; what is read is copied into it, since a write moves what is borrowed */
 	raft_index index;    /* of the entry; 0 while judging */
 	uint64_t time_ms;    /* the leader's, from the entry: the only clock here */
+	unsigned type;       /* of the command that runs */
 	struct fsm_hint *hint;
 	struct fsm_work *work;
 	struct fsm_reports *reports; /* may be NULL; no result or stored byte may depend on it */
@@ -168,9 +168,7 @@ MUST_CHECK int fsm_run_command(struct apply *a, unsigned type, const void *comma
 typedef int fsm_command_fn(struct apply *a, const void *command);
 fsm_command_fn *fsm_command_of(unsigned type); /* NULL: known, not carried out by this release */
 
-fsm_command_fn fsm_setting_set, fsm_setting_set_2, fsm_setting_set_3, fsm_setting_set_8;
-fsm_command_fn fsm_migrate_to_2, fsm_migrate_to_3;
-fsm_command_fn fsm_migrate_to_4, fsm_migrate_to_5, fsm_migrate_to_6, fsm_migrate_to_7, fsm_migrate_to_8;
+fsm_command_fn fsm_setting_set, fsm_migrate;
 fsm_command_fn fsm_fleet_settings_set, fsm_cause;
 
 /* ---- put.c: the one way to write ---- */

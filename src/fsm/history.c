@@ -15,7 +15,7 @@
 #define ROW_HEADER 13
 #define ROW_MAX (ROW_HEADER + 2 + MEMBER_ID_MAX + FSM_CAUSE_BYTES_MAX)
 
-_Static_assert(MEMBER_ID_MAX <= UINT8_MAX, "a length is one byte");
+static_assert(MEMBER_ID_MAX <= UINT8_MAX, "a length is one byte");
 
 static bool decode_row(struct str row, struct fsm_history *out)
 {

@@ -11,7 +11,6 @@
 #ifndef FSM_LOAD_H
 #define FSM_LOAD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

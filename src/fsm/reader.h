@@ -42,7 +42,7 @@ MUST_CHECK int fsm_read(struct fsm_reader *r, struct store_txn **txn, struct err
 void fsm_read_end(struct fsm_reader *r); /* may run twice */
 
 /* While on, a record that does not match its checksum is ERR_CORRUPT and stops the node. Use it for every read that
- * leads to a log entry or a confirmation. Returns the previous setting. */
+ * leads to a log entry or a response. Returns the previous setting. */
 bool fsm_reader_verify(struct fsm_reader *r, bool on);
 
 /* Instead of fsm_read_end: the transaction stays as it is, for a list of one index that is given in pieces. It holds

@@ -82,7 +82,7 @@ static int unset(struct apply *a, enum fsm_setting s, struct str name)
 	return fsm_del(a, STORE_X_SETTINGS, name);
 }
 
-enum command_type fsm_setting_command(enum fsm_setting s)
+static enum command_type oldest_type_for(enum fsm_setting s)
 {
 	if (s <= FSM_SETTING_REPLICA_LAG)
 		return CMD_SETTING;
@@ -91,11 +91,18 @@ enum command_type fsm_setting_command(enum fsm_setting s)
 	return s <= FSM_SETTING_MOVE_STALL_S ? CMD_SETTING_3 : CMD_SETTING_8;
 }
 
-static int set(struct apply *a, enum command_type type, const struct cmd_setting *c)
+enum command_type fsm_setting_command(enum fsm_setting s)
 {
+	const enum command_type oldest = oldest_type_for(s);
+	return oldest > CMD_SETTING_8 ? oldest : CMD_SETTING_8;
+}
+
+int fsm_setting_set(struct apply *a, const void *command)
+{
+	const struct cmd_setting *c = command;
 	enum fsm_setting s;
 	char text[24];
-	if (!fsm_setting_find(c->name, &s) || fsm_setting_command(s) > type ||
+	if (!fsm_setting_find(c->name, &s) || oldest_type_for(s) > a->type ||
 	    (c->value.set && (c->value.value < fsm_settings[s].least || c->value.value > fsm_settings[s].most)))
 		return FSM_INVALID;
 	if (is_judging(a))
@@ -108,24 +115,4 @@ static int set(struct apply *a, enum command_type type, const struct cmd_setting
 	fsm_note(a, FSM_DOMAIN_SETTINGS, c->name, FSM_OP_PUT);
 	const int len = snprintf(text, sizeof(text), "%" PRId64, c->value.value);
 	return fsm_put(a, STORE_X_SETTINGS, c->name, (struct str){ text, (size_t)len }, 0);
-}
-
-int fsm_setting_set(struct apply *a, const void *command)
-{
-	return set(a, CMD_SETTING, command);
-}
-
-int fsm_setting_set_2(struct apply *a, const void *command)
-{
-	return set(a, CMD_SETTING_2, command);
-}
-
-int fsm_setting_set_3(struct apply *a, const void *command)
-{
-	return set(a, CMD_SETTING_3, command);
-}
-
-int fsm_setting_set_8(struct apply *a, const void *command)
-{
-	return set(a, CMD_SETTING_8, command);
 }

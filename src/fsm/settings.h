@@ -6,7 +6,6 @@
 #ifndef FSM_SETTINGS_H
 #define FSM_SETTINGS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"
@@ -26,7 +25,7 @@ struct fsm;
 	X(FAILOVER_AFTER_S, "failover_after_s", 1, 3600, 10)           /* and after which its copies stop leading */   \
 	X(MEMBER_HEARTBEAT_MS, "member_heartbeat_ms", 50, 60000, 5000) /* how often members say that they live */      \
 	X(MIN_VOTERS, "min_voters", 1, 64, 3)                          /* no removal takes the voters below this */    \
-	X(REPLICA_LAG, "replica_lag", 0, 1000000000, 4096)             /* entries a copy may lack and be in sync */    \
+	X(REPLICA_LAG, "replica_lag", 0, 1000000000, 0)                /* offsets a replica may lag; 0: no limit */    \
 	X(REPLICA_STALL_S, "replica_stall_s", 1, 3600, 15)             /* time that it may lag without progress */     \
 	X(DEFAULT_PARTITIONS, "default_partitions", 3, 4096, 3)        /* of a topic created without a count */        \
 	X(MAX_PARTITIONS, "max_partitions", 3, 4096, 108)              /* of one topic */                              \
@@ -48,7 +47,7 @@ struct fsm_setting_info {
 extern const struct fsm_setting_info fsm_settings[FSM_SETTING_COUNT];
 
 void fsm_settings_default(int64_t out[FSM_SETTING_COUNT]);
-enum command_type fsm_setting_command(enum fsm_setting s); /* the oldest entry type that accepts this setting */
+enum command_type fsm_setting_command(enum fsm_setting s); /* the type to propose: 0.8.0's, if that accepts it */
 bool fsm_setting_find(struct str name, enum fsm_setting *out);
 /* As patched, as published; else `otherwise`. One atomic load. */
 int64_t fsm_setting_value(const struct fsm *f, enum fsm_setting s, int64_t otherwise);

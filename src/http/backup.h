@@ -7,8 +7,6 @@
 #ifndef HTTP_BACKUP_H
 #define HTTP_BACKUP_H
 
-#include <stdbool.h>
-
 struct http_conn;
 struct http_thread;
 struct svc_answer;

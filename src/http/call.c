@@ -13,7 +13,6 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "fsm/changes/changes.h"
-#include "fsm/formats.h"
 #include "http/forward.h"
 #include "http/thread.h"
 #include "model/rules.h"
@@ -47,6 +46,7 @@ void http_call_clear(struct http_call *c)
 	if (c->arena.used > 0 || c->arena.first)
 		arena_fini(&c->arena);
 	c->param_count = 0;
+	c->is_logged_in = false;
 }
 
 static void finish_here(struct http_call *c, struct svc_answer *a)
@@ -183,7 +183,7 @@ static uint64_t hash_request(const struct http_call *c)
 
 	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
 		h = h * 0x9e3779b97f4a7c15u + fsm_hash(parts[i].p ? parts[i] : (struct str){ "", 0 });
-	/* Added last and only if present, so that other requests hash as in 0.1.0. */
+	/* The hash is stored with the key, so this formula must not change. */
 	return c->rq.if_none_match.p ? h ^ fsm_hash(c->rq.if_none_match) : h;
 }
 
@@ -199,20 +199,6 @@ static bool read_key(struct http_call *c, struct svc_answer *a)
 		                           "Idempotency-Key must be 1 to 64 printable ASCII characters");
 	c->rq.idem_key = key;
 	c->rq.request_hash = hash_request(c);
-	return true;
-}
-
-/* Without the header, a client is taken to be written for 0.2.0. The commands of 0.1.0 and 0.2.0 look alike. */
-static bool read_format(struct http_call *c, struct svc_answer *a)
-{
-	const struct str text = c->fields[HTTP_FIELD_FORMAT];
-	uint64_t format = str_is(c->fields[HTTP_FIELD_CLIENT], "veena") ? FSM_FORMAT_1 : FSM_FORMAT_2;
-
-	if (c->forwarded)
-		return true;
-	if (text.p && (!u64_parse(text, &format) || format == 0))
-		return http_call_bad_param(a, "X-Veena-Format", "X-Veena-Format must be a positive integer");
-	c->rq.client_format = format < FSM_FORMAT_NEWEST ? (uint32_t)format : FSM_FORMAT_NEWEST;
 	return true;
 }
 
@@ -281,7 +267,7 @@ static bool prepare(struct http_call *c, struct svc_answer *a)
 	if (!check_origin(c, a) || !check_content_type(c, a) || !check_fields(c, a) || !http_read_params(c, query, a))
 		return false;
 	svc_rank_identify(c->thread->svc, &c->rq);
-	return check_memory(c, a) && read_key(c, a) && read_format(c, a);
+	return check_memory(c, a) && read_key(c, a);
 }
 
 /* ---- running ---- */
@@ -369,6 +355,7 @@ static void on_authenticated(void *arg, const struct svc_principal *p, struct sv
 	}
 	svc_session_keep(&c->session, c->fields[HTTP_FIELD_AUTHORIZATION], p);
 	c->rq.principal = *p;
+	c->is_logged_in = true;
 	go_on(c);
 }
 
@@ -391,12 +378,15 @@ static void forget_last(struct svc_request *rq)
 }
 
 /* Some routes describe the server itself, so they work even if its state must not be served. */
-static bool refuse_second_cluster(struct http_call *c)
+static bool refuse_unserved_state(struct http_call *c)
 {
+	struct svc *s = c->thread->svc;
 	struct svc_answer a = { 0 };
 
-	if (!c->match.route || c->match.route->flags & (OP_UNJOINED | OP_NO_STORE | OP_PAGE) ||
-	    !svc_refuse_second_cluster(c->thread->svc, &a))
+	if (!c->match.route || c->match.route->flags & (OP_UNJOINED | OP_NO_STORE | OP_PAGE))
+		return false;
+	/* A forwarded request is told that this server no longer leads, and then goes to the new leader. */
+	if (!svc_refuse_second_cluster(s, &a) && (c->forwarded || !svc_refuse_removed(s, &a)))
 		return false;
 	finish_here(c, &a);
 	return true;
@@ -416,7 +406,7 @@ void http_call_start(struct http_call *c)
 	c->rq.learns_servers = str_is(c->fields[HTTP_FIELD_LEARNS], "true");
 	cut_target(c, &path, &query);
 	http_route_find(c->verb, path, &c->match);
-	if (refuse_second_cluster(c))
+	if (refuse_unserved_state(c))
 		return;
 	/* Before anything is said about the path: strangers learn nothing. */
 	struct str login = c->fields[HTTP_FIELD_AUTHORIZATION];
@@ -425,6 +415,7 @@ void http_call_start(struct http_call *c)
 		go_on(c);
 	} else if (svc_session_is(c->thread->svc, &c->session, login)) {
 		c->rq.principal = c->session.principal;
+		c->is_logged_in = true;
 		go_on(c);
 	} else {
 		svc_authenticate(c->thread->svc, login, c->rq.peer, on_authenticated, c);

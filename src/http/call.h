@@ -7,7 +7,6 @@
 #ifndef HTTP_CALL_H
 #define HTTP_CALL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/arena.h"
@@ -34,6 +33,7 @@ struct http_call {
 	enum http_verb verb;
 	bool is_head;
 	bool is_loopback;                  /* the socket's peer is on this machine, whatever X-Forwarded-For says */
+	bool is_logged_in;                 /* this request's credentials were accepted here */
 	bool forwarded;                    /* came from another server: never forwarded again */
 	bool overloaded;                   /* requests or answers hold too much memory already: refused */
 	bool has_unsent;                   /* the client has not read its earlier responses yet */

@@ -5,7 +5,6 @@
  */
 #include "http/chunk.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 #include "base/bytes.h"

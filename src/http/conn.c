@@ -5,17 +5,21 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/mem.h"
 #include "http/backup.h"
 #include "http/watch/watch.h"
 #include "net/addr.h"
 
 #define READ_STEP (16u << 10) /* bytes asked for at once */
+#define HANDSHAKES_MAX_S 0.1  /* in one turn, whose length may include a pause of the whole process */
 
 /* ---- memory ---- */
 
@@ -84,6 +88,16 @@ void http_conn_bury(struct http_conn *c)
 	c->thread->dead = c;
 }
 
+/* Time in the queue is not the client's fault, and so brings it no closer to an eviction. */
+static void dequeue_handshake(struct http_conn *c)
+{
+	if (!c->queued_ms)
+		return;
+	LIST_REMOVE(c, handshake_link);
+	c->since_ms += clock_mono_ms() - MAX(c->queued_ms, c->since_ms);
+	c->queued_ms = 0;
+}
+
 void http_conn_close(struct http_conn *c)
 {
 	struct http_thread *t = c->thread;
@@ -91,6 +105,7 @@ void http_conn_close(struct http_conn *c)
 
 	if (c->state == HTTP_CONN_CLOSED)
 		return;
+	dequeue_handshake(c);
 	http_conn_deadline_clear(c);
 	ev_io_stop(t->loop, &c->io);
 	net_stream_close(&c->stream);
@@ -306,11 +321,49 @@ static void read_some(struct http_conn *c)
 	http_conn_advance(c);
 }
 
+static void queue_handshake(struct http_conn *c)
+{
+	c->has_sent = true;
+	if (!c->queued_ms) {
+		c->queued_ms = clock_mono_ms();
+		LIST_INSERT_HEAD(&c->thread->handshakes, c, handshake_link);
+	}
+	watch(c, 0);
+	http_conn_deadline_update(c);
+}
+
+static bool has_client_left(const struct http_conn *c)
+{
+	struct pollfd socket = { .fd = c->stream.fd, .events = POLLRDHUP };
+
+	return poll(&socket, 1, 0) > 0;
+}
+
+void http_conn_start_handshakes(struct http_thread *t)
+{
+	if (LIST_EMPTY(&t->handshakes))
+		return;
+	const ev_tstamp now = ev_time();
+	const ev_tstamp end = now + MIN(now - ev_now(t->loop), HANDSHAKES_MAX_S);
+
+	do {
+		struct http_conn *c = LIST_FIRST(&t->handshakes);
+
+		dequeue_handshake(c);
+		if (has_client_left(c))
+			http_conn_close(c);
+		else
+			read_some(c);
+	} while (!LIST_EMPTY(&t->handshakes) && ev_time() < end);
+}
+
 static void on_ready(struct http_conn *c, int revents)
 {
 	if (revents & EV_READ && (c->state == HTTP_CONN_LINGER || c->state == HTTP_CONN_STREAM)) {
 		discard_some(c);
 		http_conn_settle(c);
+	} else if (revents & EV_READ && net_stream_awaits_hello(&c->stream)) {
+		queue_handshake(c);
 	} else if (revents & EV_READ && c->state != HTTP_CONN_BUSY) {
 		read_some(c);
 	} else {
@@ -405,6 +458,7 @@ void http_conn_stop(struct http_conn *c)
 		http_watch_end(c->watch, HTTP_WATCH_END_NOT_READY);
 	if (c->state != HTTP_CONN_IDLE)
 		return;
+	dequeue_handshake(c);
 	http_conn_linger(c);
 	http_conn_settle(c);
 }

@@ -15,7 +15,6 @@
 #define HTTP_CONN_H
 
 #include <ev.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"
@@ -73,6 +72,8 @@ struct http_conn {
 	struct http_conn *dl_prev, *dl_next; /* in the thread's list of its deadline */
 	struct http_conn *prev, *next;       /* all of the thread, until freed */
 	struct http_conn *resume_next, *dead_next;
+	LIST_ENTRY(http_conn) handshake_link;
+	uint64_t queued_ms; /* since when it has been in the thread's `handshakes`; 0 if it is not */
 
 	struct http_call call;
 	struct http_watch *watch; /* STREAM: one of these two */
@@ -87,6 +88,15 @@ void http_conn_expire(struct http_conn *c); /* its deadline has come */
 void http_conn_stop(struct http_conn *c);   /* the thread stops: idle ones close, others after their answer */
 void http_conn_close(struct http_conn *c);
 void http_conn_free(struct http_conn *c); /* closed, and its call has finished or will never */
+
+/* Responds to some of the TLS ClientHellos that wait. Call it once in each turn, after the open connections were
+ * served.
+ *
+ * A handshake can cost as much as a hundred heartbeats, and a member whose heartbeat times out opens new connections.
+ * In the order of arrival, a server that has fallen behind would therefore work only for clients that have given up,
+ * and never recover. So the newest client goes first, one that has disconnected is skipped, and the handshakes get
+ * about as much time as the rest of the turn has taken. */
+void http_conn_start_handshakes(struct http_thread *t);
 
 /* ---- conn_room.c ---- */
 

@@ -47,6 +47,7 @@ static void put_answer(struct http_conn *c, const struct svc_answer *a, bool is_
 		.has_token = (a->status == 401 || a->status == 403) &&
 		             auth_parse_bearer(c->call.fields[HTTP_FIELD_AUTHORIZATION], &token),
 		.shows_leader = shows_leader,
+		.hides_names = t->server->o.auth && !c->call.is_logged_in,
 		.location = c->call.location,
 	};
 	const struct node_status *st;

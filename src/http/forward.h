@@ -10,7 +10,6 @@
 #ifndef HTTP_FORWARD_H
 #define HTTP_FORWARD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct http_call;

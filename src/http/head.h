@@ -5,7 +5,6 @@
 #ifndef HTTP_HEAD_H
 #define HTTP_HEAD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -33,7 +32,6 @@ enum http_field {
 	HTTP_FIELD_ACCEPT, /* a list */
 	HTTP_FIELD_LAST_EVENT_ID,
 	HTTP_FIELD_SESSION, /* X-Veena-Session: a broker's */
-	HTTP_FIELD_FORMAT,  /* X-Veena-Format */
 	HTTP_FIELD_LEARNS,  /* X-Veena-Learns */
 	HTTP_FIELD_HOST,
 	HTTP_FIELD_ORIGIN,   /* whose page a browser asks for */

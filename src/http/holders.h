@@ -9,7 +9,6 @@
 #define HTTP_HOLDERS_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 #include "http/watch/watch.h"
 #include "service/service.h"

@@ -7,8 +7,6 @@
 #ifndef HTTP_INBOUND_H
 #define HTTP_INBOUND_H
 
-#include <stdbool.h>
-
 #include "net/peers.h"
 
 struct http_thread;

@@ -47,27 +47,31 @@ void http_fixed_refresh(struct http_fixed *f, const struct node_status *st, uint
 {
 	if (f->version == version + 1)
 		return;
-	buf_clear(&f->identity);
-	buf_puts(&f->identity, "X-Veena-Node: ");
-	buf_puts(&f->identity, st->id);
-	buf_puts(&f->identity, "\r\nX-Veena-Cluster: ");
+	buf_clear(&f->node);
+	buf_puts(&f->node, "X-Veena-Node: ");
+	buf_puts(&f->node, st->id);
+	buf_puts(&f->node, "\r\n");
+	buf_clear(&f->cluster);
+	buf_puts(&f->cluster, "X-Veena-Cluster: ");
 	if (st->cluster_id != 0) {
 		char hex[HEX64_SIZE];
 
 		hex64(hex, st->cluster_id);
-		buf_puts(&f->identity, hex);
+		buf_puts(&f->cluster, hex);
 	}
-	buf_puts(&f->identity, "\r\n");
+	buf_puts(&f->cluster, "\r\n");
 	buf_clear(&f->leader);
 	buf_puts(&f->leader, "X-Veena-Leader: ");
 	buf_puts(&f->leader, st->leader);
 	buf_puts(&f->leader, "\r\n");
+	f->has_leader = st->leader[0] != '\0';
 	f->version = version + 1;
 }
 
 void http_fixed_fini(struct http_fixed *f)
 {
-	buf_fini(&f->identity);
+	buf_fini(&f->node);
+	buf_fini(&f->cluster);
 	buf_fini(&f->leader);
 	f->version = 0;
 }
@@ -196,10 +200,18 @@ void http_answer_put(struct buf *out, struct http_fixed *f, const struct svc_ans
 		else
 			put_stream_fields(out, style);
 	}
-	put_buf(out, &f->identity);
+	/* Clients recognise veena by this header, so it stays even without the name. */
+	if (style->hides_names)
+		buf_puts(out, "X-Veena-Node: -\r\n");
+	else
+		put_buf(out, &f->node);
+	put_buf(out, &f->cluster);
 	put_number_field(out, "X-Veena-Index: ", a->index ? a->index : style->applied);
 	if (style->shows_leader) {
-		put_buf(out, &f->leader);
+		if (style->hides_names && f->has_leader)
+			buf_puts(out, "X-Veena-Leader: -\r\n");
+		else
+			put_buf(out, &f->leader);
 		buf_puts(out, "X-Veena-Contact-Ms: ");
 		buf_put_i64(out, style->contact_ms);
 		buf_puts(out, "\r\n");

@@ -6,7 +6,6 @@
 #ifndef HTTP_RESPONSE_H
 #define HTTP_RESPONSE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -16,11 +15,13 @@
 
 /* Formatted pieces, good for one thread. Zero-initialised is empty. */
 struct http_fixed {
-	struct buf identity; /* "X-Veena-Node: n1\r\nX-Veena-Cluster: ...\r\n" */
-	struct buf leader;   /* "X-Veena-Leader: n1\r\n" */
-	uint64_t version;    /* of the node status they were made from, plus 1 */
-	uint64_t date_s;     /* Unix second of `date` */
-	char date[40];       /* "Date: ... GMT\r\n" */
+	struct buf node;    /* "X-Veena-Node: n1\r\n" */
+	struct buf cluster; /* "X-Veena-Cluster: ...\r\n" */
+	struct buf leader;  /* "X-Veena-Leader: n1\r\n" */
+	bool has_leader;
+	uint64_t version; /* of the node status they were made from, plus 1 */
+	uint64_t date_s;  /* Unix second of `date` */
+	char date[40];    /* "Date: ... GMT\r\n" */
 };
 
 void http_fixed_refresh(struct http_fixed *f, const struct node_status *st, uint64_t version);
@@ -35,6 +36,7 @@ struct http_answer_style {
 	bool is_private;      /* Cache-Control: no-store */
 	bool has_token;       /* the request has a bearer token */
 	bool shows_leader;    /* reads: X-Veena-Leader and X-Veena-Contact-Ms */
+	bool hides_names;     /* logins are on, and the caller has none */
 	bool is_stale;        /* X-Veena-Stale */
 	const char *location; /* of a 302 */
 	int64_t contact_ms;

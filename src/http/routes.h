@@ -8,7 +8,6 @@
 #ifndef HTTP_ROUTES_H
 #define HTTP_ROUTES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/bytes.h"

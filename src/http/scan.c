@@ -241,7 +241,6 @@ static const struct known_field {
 	{ NAME("accept"), HTTP_FIELD_ACCEPT, true, NULL },
 	{ NAME("last-event-id"), HTTP_FIELD_LAST_EVENT_ID, false, NULL },
 	{ NAME("x-veena-session"), HTTP_FIELD_SESSION, false, NULL },
-	{ NAME("x-veena-format"), HTTP_FIELD_FORMAT, false, NULL },
 	{ NAME("x-veena-learns"), HTTP_FIELD_LEARNS, true, NULL },
 	{ NAME("origin"), HTTP_FIELD_ORIGIN, false, NULL },
 	{ NAME("accept-language"), HTTP_FIELD_LANGUAGE, true, NULL },

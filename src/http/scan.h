@@ -9,7 +9,6 @@
 #ifndef HTTP_SCAN_H
 #define HTTP_SCAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -195,6 +195,8 @@ static bool accept_one(struct http_thread *t)
 
 	/* At the limit a client that does nothing gives way to one that wants something. */
 	if (t->connection_count >= t->server->connections_per_thread) {
+		if (!LIST_EMPTY(&t->handshakes))
+			return false; /* The server has clients to serve first, and looks again in the next turn. */
 		victim = http_conn_victim(t, clock_mono_ms());
 		if (!victim) {
 			struct pollfd listener = { .fd = t->server->o.listen_fd, .events = POLLIN };
@@ -234,7 +236,8 @@ static void on_listen(struct ev_loop *loop, ev_io *w, int revents)
 {
 	struct http_thread *t = w->data;
 	/* With a backlog the turns are long, and a heartbeat may be among the connections that wait. */
-	const int burst = svc_has_backlog(t->svc) ? HTTP_ACCEPT_BURST_BUSY : HTTP_ACCEPT_BURST;
+	const bool is_busy = svc_has_backlog(t->svc) || !LIST_EMPTY(&t->handshakes);
+	const int burst = is_busy ? HTTP_ACCEPT_BURST_BUSY : HTTP_ACCEPT_BURST;
 
 	(void)loop;
 	(void)revents;
@@ -413,6 +416,7 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *w, int revents)
 	svc_turn(t->svc, now_ms);
 	min_deadline(&next, http_forward_turn(t, now_ms));
 	resume_all(t);
+	http_conn_start_handshakes(t);
 	min_deadline(&next, expire_all(t, now_ms));
 	min_deadline(&next, http_watch_turn(t, now_ms));
 	min_deadline(&next, accept_turn(t, now_ms));
@@ -422,7 +426,7 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *w, int revents)
 
 	wake_prepare(&t->wake);
 	bool work = !svc_prepare_sleep(t->svc, &next) || !queue_is_empty(t->links) || t->resume || next <= now_ms ||
-	            t->fwd.fresh || t->watch.fresh ||
+	            t->fwd.fresh || t->watch.fresh || !LIST_EMPTY(&t->handshakes) ||
 	            (!t->stopping && atomic_load_explicit(&t->stop, memory_order_acquire));
 
 	if (work && !ev_is_active(&t->idle))

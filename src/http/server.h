@@ -10,7 +10,6 @@
 #ifndef HTTP_SERVER_H
 #define HTTP_SERVER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -38,7 +37,7 @@ struct http_options {
 	const int64_t *flags;       /* settings as this server was started; borrowed for the call; NULL: the defaults */
 	bool auth;                  /* clients must say who they are */
 	const char *announced;      /* host:port that others are told; NULL: none */
-	const char *admin_password; /* of the root user, if this node makes it; NULL: a random one, logged once */
+	const char *admin_password; /* of the root user, if this node makes it; NULL: a generated one */
 	const char *admin_recovery; /* see struct svc_shared_options */
 	struct net_secrets secrets; /* of forward links */
 	struct net_tls *link_tls;   /* likewise; NULL = plain */

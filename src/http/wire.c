@@ -8,10 +8,7 @@
 
 #define WIRE_VERSION 1
 #define REQUEST_ITEMS 19
-#define REQUEST_ITEMS_0_5 18
-#define REQUEST_ITEMS_0_2 17
-#define REQUEST_ITEMS_MIN 15 /* of a release that does not know the session yet */
-#define ANSWER_ITEMS 9
+#define ANSWER_ITEMS 10
 
 /* Content types an answer may have: a number on the wire, so that a peer cannot put text into our headers. */
 static const char *const content_types[] = { NULL, "application/json", "text/plain; charset=utf-8" };
@@ -106,7 +103,7 @@ void http_wire_put_request(struct buf *out, const struct http_call *c)
 	mp_put_str(&w, str_of(c->rq.origin));
 	put_optional(&w, c->fields[HTTP_FIELD_SESSION]);
 	mp_put_bool(&w, c->rq.in_clear);
-	mp_put_u64(&w, c->rq.client_format);
+	mp_put_u64(&w, FSM_FORMAT_8); /* A leader of 0.8.0 reduces its response to this format. */
 	mp_put_bool(&w, c->rq.learns_servers);
 	end_head(out, from);
 }
@@ -115,7 +112,7 @@ int http_wire_get_request(const uint8_t *bytes, size_t len, struct http_call *c,
 {
 	struct mp_reader r;
 	size_t count;
-	int rc = open_head(bytes, len, &r, REQUEST_ITEMS_MIN, &count, &c->rq.body, e);
+	int rc = open_head(bytes, len, &r, REQUEST_ITEMS, &count, &c->rq.body, e);
 
 	if (rc != 0)
 		return rc;
@@ -139,19 +136,14 @@ int http_wire_get_request(const uint8_t *bytes, size_t len, struct http_call *c,
 	c->rq.principal.credential = mp_read_u64(&r);
 	get_text(&r, c->rq.peer, sizeof(c->rq.peer));
 	get_text(&r, c->rq.origin, sizeof(c->rq.origin));
-	if (count > REQUEST_ITEMS_MIN)
-		c->fields[HTTP_FIELD_SESSION] = get_optional(&r);
-	c->rq.in_clear = count < REQUEST_ITEMS_0_2 || mp_read_bool(&r);
-	/* An older follower forwards only whether the client named itself, as the commands do. */
-	if (count > REQUEST_ITEMS_0_2)
-		c->rq.client_format = mp_read_u32(&r);
-	else
-		c->rq.client_format = c->fields[HTTP_FIELD_CLIENT].p ? FSM_FORMAT_1 : FSM_FORMAT_2;
-	if (count > REQUEST_ITEMS_0_5 && mp_read_bool(&r))
+	c->fields[HTTP_FIELD_SESSION] = get_optional(&r);
+	c->rq.in_clear = mp_read_bool(&r);
+	mp_read_skip(&r); /* the format */
+	if (mp_read_bool(&r))
 		c->fields[HTTP_FIELD_LEARNS] = STR_LIT("true");
 	if (c->rq.body.len > HTTP_BODY_MAX || c->target.len > HTTP_TARGET_MAX)
 		return err_set(e, ERR_CORRUPT, "a forwarded request exceeds the size limit");
-	return close_head(&r, count < REQUEST_ITEMS ? count : REQUEST_ITEMS, count, e);
+	return close_head(&r, REQUEST_ITEMS, count, e);
 }
 
 void http_wire_put_answer(struct buf *out, const struct svc_answer *a)
@@ -164,7 +156,7 @@ void http_wire_put_answer(struct buf *out, const struct svc_answer *a)
 		if (a->content_type && strcmp(a->content_type, content_types[i]) == 0)
 			type = i;
 	}
-	mp_put_array(&w, ANSWER_ITEMS + 1);
+	mp_put_array(&w, ANSWER_ITEMS);
 	mp_put_u64(&w, WIRE_VERSION);
 	mp_put_u64(&w, (uint64_t)a->status);
 	mp_put_u64(&w, type);
@@ -200,15 +192,9 @@ int http_wire_get_answer(const uint8_t *bytes, size_t len, struct svc_answer *a,
 	a->not_leader = mp_read_bool(&r);
 	a->allowed = (unsigned)mp_read_u32(&r);
 	get_text(&r, a->etag, sizeof(a->etag));
-	/* Servers of before do not say. */
-	size_t items = ANSWER_ITEMS;
-
-	if (count > items) {
-		a->replayed = mp_read_bool(&r);
-		items++;
-	}
+	a->replayed = mp_read_bool(&r);
 	/* As with content types: nothing of a peer's choice gets into our headers. */
 	if (strspn(a->etag, "\"0123456789abcdef-") != strlen(a->etag))
 		return err_set(e, ERR_CORRUPT, "a forwarded response has an invalid ETag");
-	return close_head(&r, items, count, e);
+	return close_head(&r, ANSWER_ITEMS, count, e);
 }

@@ -8,7 +8,6 @@
 #ifndef HTTP_WIRE_H
 #define HTTP_WIRE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

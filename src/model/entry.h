@@ -21,7 +21,6 @@
 #ifndef MODEL_ENTRY_H
 #define MODEL_ENTRY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

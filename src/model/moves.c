@@ -64,3 +64,14 @@ static const struct field min_in_sync_wanted_fields[] = {
 };
 const struct record_type cmd_min_in_sync_wanted_type =
     RECORD_TYPE("wanted min_in_sync", cmd_min_in_sync_wanted, min_in_sync_wanted_fields);
+
+static const struct field rule_rate_fields[] = {
+	FIELD(STR, rule_rate, member, "member", 0),
+	FIELD(I64, rule_rate, rate, "rate", 0),
+};
+static const struct record_type rule_rate_type = RECORD_TYPE("rate of a rule", rule_rate, rule_rate_fields);
+
+static const struct field rule_rates_fields[] = {
+	FIELD_SUB(RECORD_LIST, cmd_rule_rates, rates, "rates", 0, rule_rate),
+};
+const struct record_type cmd_rule_rates_type = RECORD_TYPE("rates of rules", cmd_rule_rates, rule_rates_fields);

@@ -59,7 +59,17 @@ struct cmd_min_in_sync_wanted {
 	bool activates;
 };
 
+struct rule_rate {
+	struct str member;
+	int64_t rate; /* bytes per second; 0 means no limit */
+};
+
+/* Replace the copy rates that the rules of the rebalance have given brokers. */
+struct cmd_rule_rates {
+	struct record_list rates; /* struct rule_rate */
+};
+
 extern const struct record_type cmd_move_cancel_type, cmd_drain_status_type, cmd_min_in_sync_wanted_type;
-extern const struct record_type cmd_move_cause_type;
+extern const struct record_type cmd_move_cause_type, cmd_rule_rates_type;
 
 #endif /* MODEL_MOVES_H */

@@ -18,6 +18,11 @@ const char *policy_kind_name(enum policy_kind k)
 	return policy_kinds[k].name;
 }
 
+const char *policy_field_type(const char *function)
+{
+	return str_is(str_of(function), policy_kinds[POLICY_LIVENESS].function) ? "list" : "function";
+}
+
 bool policy_kind_find(struct str name, enum policy_kind *out)
 {
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {

@@ -5,7 +5,6 @@
 #ifndef MODEL_POLICIES_H
 #define MODEL_POLICIES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "codec/field.h"
@@ -21,7 +20,7 @@ enum policy_kind_flag {
 	X(PLACEMENT, "placement", "place", "topic", "nothing is placed",                                               \
 	  POLICY_FALLS_BACK | POLICY_PAUSABLE | POLICY_IN_REQUEST)                                                     \
 	X(REBALANCE, "rebalance", "plan", "cluster", "nothing is moved", POLICY_PAUSABLE)                              \
-	X(LIVENESS, "liveness", "judge", "member", "not dead", POLICY_FALLS_BACK | POLICY_PAUSABLE)                    \
+	X(LIVENESS, "liveness", "rules", "member", "not dead", POLICY_FALLS_BACK | POLICY_PAUSABLE)                    \
 	X(DRAIN, "drain", "finished", "member", "not finished", POLICY_PAUSABLE)                                       \
 	X(FAILOVER, "failover", "elect", "assignment", "no leader is chosen", POLICY_FALLS_BACK | POLICY_PAUSABLE)     \
 	X(SCHEMA, "schema", "compatible", "new", "compatible", POLICY_IN_REQUEST)                                      \
@@ -37,14 +36,15 @@ enum policy_kind {
 
 struct policy_kind_info {
 	const char *name;
-	const char *function; /* the Lua function that the policy must have */
+	const char *function; /* the Lua function that the policy must have; for liveness, a list */
 	const char *subject;  /* what one call is about: the field that names it in a trial run, or "cluster" */
 	const char *idle;     /* the meaning of a result without intents */
 	unsigned flags;       /* enum policy_kind_flag */
 };
 extern const struct policy_kind_info policy_kinds[POLICY_KIND_COUNT];
 
-const char *policy_kind_name(enum policy_kind k); /* "placement" */
+const char *policy_kind_name(enum policy_kind k);    /* "placement" */
+const char *policy_field_type(const char *function); /* "function" or "list" */
 bool policy_kind_find(struct str name, enum policy_kind *out);
 /* This and the kind's name are the actor of the entries that a policy decides. */
 #define POLICY_ACTOR_PREFIX "policy:"
@@ -70,7 +70,7 @@ struct policy_version {
 	struct str params; /* a JSON object of parameter overrides, or empty */
 	/* The fleet settings that this version stored, and the values that a rollback restores. */
 	struct str_map settings, replaced_settings;
-	struct str engine; /* the one that the push chose; empty before format 5 */
+	struct str engine; /* "current", which 0.8.0 needs. It also wrote "0.3.0", and nothing before format 5. */
 	/* Of a rebalance policy with rules: its effective parameters as a JSON object, with which the core plans the
 	 * repairs if it no longer loads. Otherwise empty. */
 	struct str repair_params;

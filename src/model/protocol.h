@@ -20,8 +20,6 @@ enum broker_feature {
 	BROKER_PROTOCOL_6 = 1 << 11,    /* It follows the rules of release 0.6.0. */
 	BROKER_COPY_RATE = 1 << 12,     /* It obeys max_copy_rate. */
 };
-#define BROKER_FEATURES_OF_FORMAT_3 (BROKER_PROTOCOL_4 - 1u)
-#define BROKER_FEATURES_OF_FORMAT_2 (BROKER_PROTOCOL_3 - 1u)
 
 /* Unknown names are ignored, so that a newer broker can register with an older cluster. */
 uint32_t broker_features_parse(const struct str_list *names);

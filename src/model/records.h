@@ -10,7 +10,6 @@
 #ifndef MODEL_RECORDS_H
 #define MODEL_RECORDS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "codec/field.h"
@@ -190,7 +189,7 @@ struct member_extra {
  * entry, the CLI flags, dumps and OpenAPI derive from this list. Append new rows. The columns are:
  *
  *   name, kind         The kind is I64 or BOOL.
- *   since              The format that adds the option. Older servers and commands never see it.
+ *   since              The format that adds the option. It is refused until the cluster has that format.
  *   default, min, max  A stored 0 means the default, so an option that allows 0 must have that default.
  *   stored flags       FIELD_OMITEMPTY for every new option, so that old rows keep their bytes.
  *   PATCH flags        With FIELD_NULLABLE, null restores the default.
@@ -198,17 +197,19 @@ struct member_extra {
 /* clang-format off */
 #define TOPIC_OPTION_MAP(X)                                                                                            \
 	X(replicas, I64, 1, 1, 1, TOPIC_REPLICAS_MAX, 0, 0,                                                            \
-	  "Replicas per partition; 1 means no failover")                                                               \
+	  "Replicas per partition; by default one for each broker, up to 3")                                           \
 	X(unclean, BOOL, 1, false, false, true, 0, 0,                                                                  \
 	  "Allow an out-of-sync replica to become leader")                                                             \
 	X(replica_lag, I64, 1, 0, 0, INT64_MAX, FIELD_OMITEMPTY, FIELD_NULLABLE,                                       \
 	  "Maximum lag of an in-sync replica; 0 uses the cluster setting")                                             \
 	X(min_in_sync, I64, 2, 1, 1, TOPIC_REPLICAS_MAX, FIELD_OMITEMPTY, 0,                                           \
-	  "In-sync replicas needed to acknowledge a write")                                                            \
+	  "In-sync replicas that a write needs; by default 2 of 3 or more")                                            \
 	X(write_without_lease, BOOL, 2, false, false, true, FIELD_OMITEMPTY, 0,                                        \
 	  "Let leaders write while they cannot reach the controller")                                                  \
 	X(stateless, BOOL, 4, false, false, true, FIELD_OMITEMPTY, 0,                                                  \
-	  "Give the partitions to workers, as shards without data")
+	  "Give the partitions to workers, as shards without data") \
+	X(stopped, BOOL, 9, false, false, true, FIELD_OMITEMPTY, 0, \
+	  "Run none of a stateless topic's shards")
 /* clang-format on */
 
 #define TOPIC_OPTION_STORED(name, kind, ...) FIELD_CTYPE_##kind name;
@@ -225,6 +226,12 @@ struct topic_extra {
 static inline int64_t topic_min_in_sync(const struct topic_extra *x)
 {
 	return x->min_in_sync > 1 ? x->min_in_sync : 1;
+}
+
+/* With two replicas, a minimum of two would stop writes at every restart. */
+static inline int64_t topic_default_min_in_sync(int64_t replicas)
+{
+	return replicas >= 3 ? 2 : 1;
 }
 
 bool topic_options_are_default(const struct topic_extra *x);

@@ -209,7 +209,7 @@ bool pem_next_certificate(struct str *text, struct buf *der)
 static void add_certificate(struct buf *pem, const struct buf *der)
 {
 	struct buf text = { 0 };
-	base64_encode((char *)buf_reserve(&text, base64_size(der->len)),
+	base64_encode((char *)buf_reserve(&text, base64_size(der->len) + 1),
 	              (struct str){ (const char *)der->data, der->len });
 	const size_t len = base64_size(der->len);
 	buf_put(pem, PEM_BEGIN "\n", sizeof(PEM_BEGIN));

@@ -6,7 +6,6 @@
 #ifndef MODEL_REMOTES_H
 #define MODEL_REMOTES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef MODEL_RULES_H
 #define MODEL_RULES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

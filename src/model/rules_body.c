@@ -133,15 +133,16 @@ int rules_check_topic_create(const struct topic_create *b, struct record_fault *
 int rules_check_topic_alter(const struct topic_alter *b, struct record_fault *f, struct err *e)
 {
 	const bool more_partitions = b->partitions.set && b->partitions.value != 0;
-	if (!more_partitions && !b->retention_ms.set && !b->max_in_flight_per_partition.set &&
-	    !b->max_acked_ahead_per_partition.set && b->schema.len == 0 && !b->labels.items &&
-	    !topic_alter_has_options(b))
+	const bool is_empty = !more_partitions && !b->retention_ms.set && !b->max_in_flight_per_partition.set &&
+	                      !b->max_acked_ahead_per_partition.set && b->schema.len == 0 && !b->labels.items &&
+	                      !topic_alter_has_options(b);
+	if (is_empty && !b->partitions.set)
 		return rules_refuse(
 		    f, e, "",
 		    "nothing to change: give retention_ms, max_in_flight_per_partition, "
 		    "max_acked_ahead_per_partition, partitions, schema" TOPIC_OPTION_MAP(LISTED) " or labels");
 	int rc;
-	if (b->partitions.value < 0 || b->partitions.value > TOPIC_PARTITIONS_MAX)
+	if (is_empty || b->partitions.value < 0 || b->partitions.value > TOPIC_PARTITIONS_MAX)
 		return rules_refuse(f, e, "partitions",
 		                    "must be greater than the current count and at most max_partitions");
 	if ((rc = check_retention(&b->retention_ms, f, e)) ||

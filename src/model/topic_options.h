@@ -9,9 +9,6 @@
 #define TOPIC_OPTION_ENUM(name, ...) TOPIC_OPTION_##name,
 enum topic_option { TOPIC_OPTION_MAP(TOPIC_OPTION_ENUM) TOPIC_OPTION_COUNT };
 
-/* The first format with CMD_TOPIC_OPTIONS. Each earlier option also has an entry type of its own. */
-#define TOPIC_OPTIONS_FORMAT 6
-
 struct topic_option_info {
 	const char *name, *help;
 	bool is_bool;

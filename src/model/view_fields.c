@@ -2,8 +2,8 @@
 
 #include "base/mem.h"
 
-#define ROW(name, type, record, fleet, copy, since, kit, show)                                                         \
-	{ #name, VIEW_TYPE_##type, (record)*VIEW_IN_RECORD | (fleet)*VIEW_IN_FLEET | (copy)*VIEW_IN_COPY, since,       \
+#define ROW(name, type, record, fleet, copy, kit, show)                                                                \
+	{ #name, VIEW_TYPE_##type, (record)*VIEW_IN_RECORD | (fleet)*VIEW_IN_FLEET | (copy)*VIEW_IN_COPY,              \
 	  VIEW_KIT_##kit },
 
 static const struct view_field cluster[] = { VIEW_CLUSTER_FIELDS(ROW) };

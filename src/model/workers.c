@@ -1,6 +1,7 @@
 #include "model/workers.h"
 
 #include "model/faults.h"
+#include "model/liveness.h"
 #include "model/rules.h"
 
 /* A worker stops its shards three quarters of a lease after it sent its last successful heartbeat. A pause of the
@@ -28,6 +29,14 @@ static const struct field pause_fields[] = {
 };
 const struct record_type cmd_shards_pause_type = RECORD_TYPE("pause of shards", cmd_shards_pause, pause_fields);
 
+static const struct field restart_fields[] = {
+	FIELD(STR, cmd_shards_restart, topic, "topic", 0),
+	FIELD(STR, cmd_shards_restart, expect_id, "expect_id", 0),
+	FIELD(U32, cmd_shards_restart, first, "first", 0),
+	FIELD(U32, cmd_shards_restart, last, "last", 0),
+};
+const struct record_type cmd_shards_restart_type = RECORD_TYPE("restart of shards", cmd_shards_restart, restart_fields);
+
 static const struct field register_fields[] = {
 	FIELD(STR, cmd_worker_register, id, "id", 0),
 	FIELD(STR, cmd_worker_register, addr, "addr", FIELD_OMITEMPTY),
@@ -39,6 +48,18 @@ static const struct field register_fields[] = {
 };
 const struct record_type cmd_worker_register_type =
     RECORD_TYPE("worker registration", cmd_worker_register, register_fields);
+
+static const struct field topics_fields[] = {
+	FIELD(STR, cmd_worker_topics, id, "id", 0),
+	FIELD(STR, cmd_worker_topics, session, "session", 0),
+	FIELD(STR_LIST, cmd_worker_topics, topics, "topics", 0),
+};
+const struct record_type cmd_worker_topics_type = RECORD_TYPE("worker topics", cmd_worker_topics, topics_fields);
+
+bool worker_topic_is_valid(struct str topic)
+{
+	return rule_stored_topic_name(topic) || rule_grant_pattern(topic);
+}
 
 static const struct field release_fields[] = {
 	FIELD(STR, shard_release, topic, "topic", FIELD_REQUIRED),
@@ -98,6 +119,23 @@ static const struct field status_fields[] = {
 };
 const struct record_type cmd_worker_status_type = RECORD_TYPE("worker status", cmd_worker_status, status_fields);
 
+static const struct field warmup_fields[] = {
+	FIELD(STR, shard_warmup, topic, "topic", 0),
+	FIELD(U32, shard_warmup, partition, "partition", 0),
+	FIELD(U64, shard_warmup, move_id, "move_id", 0),
+	FIELD(U32, shard_warmup, step, "step", 0),
+	FIELD(STR, shard_warmup, error, "error", FIELD_OMITEMPTY),
+};
+const struct record_type shard_warmup_type = RECORD_TYPE("warm-up", shard_warmup, warmup_fields);
+
+static const struct field warmups_fields[] = {
+	FIELD(STR, cmd_worker_warmups, id, "id", 0),
+	FIELD(STR, cmd_worker_warmups, session, "session", 0),
+	FIELD(U32, cmd_worker_warmups, limit, "limit", 0),
+	FIELD_SUB(RECORD_LIST, cmd_worker_warmups, steps, "steps", FIELD_OMITEMPTY, shard_warmup),
+};
+const struct record_type cmd_worker_warmups_type = RECORD_TYPE("worker warm-ups", cmd_worker_warmups, warmups_fields);
+
 static const struct field timeout_fields[] = {
 	FIELD(U64, cmd_workers_timeout, stall_ms, "stall_ms", 0),
 };
@@ -107,3 +145,51 @@ static const struct field fences_fields[] = {
 	FIELD(U64, cmd_fences_end, index, "index", 0),
 };
 const struct record_type cmd_fences_end_type = RECORD_TYPE("end of fences", cmd_fences_end, fences_fields);
+
+const char *const blame_names[BLAME_COUNT] = { "nothing", "shard", "outage", "machine", "release" };
+
+enum blame blame_parse(struct str name)
+{
+	for (enum blame blame = 0; blame < BLAME_COUNT; blame++)
+		if (str_is(name, blame_names[blame]))
+			return blame;
+	return BLAME_NONE;
+}
+
+bool blame_verdict_is_valid(const struct blame_verdict *v)
+{
+	return v->blame < BLAME_COUNT && v->pause_ms <= BLAME_PAUSE_MAX_MS && v->rule.len <= LIVENESS_RULE_MAX &&
+	       v->reason.len <= LIVENESS_REASON_MAX;
+}
+
+const char *blame_verdict_describe(const struct blame_verdict *verdict, struct arena *arena)
+{
+	const struct str reason = verdict->reason.len ? verdict->reason : STR_LIT("no reason was given");
+	return arena_printf(arena, STR_FMT " (liveness rule " STR_FMT ")", STR_ARG(reason), STR_ARG(verdict->rule));
+}
+
+static const struct field verdict_fields[] = {
+	FIELD(U32, blame_verdict, blame, "blame", 0),
+	FIELD(U64, blame_verdict, pause_ms, "pause_ms", FIELD_OMITEMPTY),
+	FIELD(STR, blame_verdict, rule, "rule", FIELD_OMITEMPTY),
+	FIELD(STR, blame_verdict, reason, "reason", FIELD_OMITEMPTY),
+	FIELD(BOOL, blame_verdict, is_unready, "unready", FIELD_OMITEMPTY),
+};
+const struct record_type blame_verdict_type = RECORD_TYPE("verdict", blame_verdict, verdict_fields);
+
+static const struct field shard_verdict_fields[] = {
+	FIELD(STR, cmd_shard_verdict, topic, "topic", 0),
+	FIELD(U32, cmd_shard_verdict, partition, "partition", 0),
+	FIELD(U64, cmd_shard_verdict, failures, "failures", 0),
+	FIELD_SUB(RECORD, cmd_shard_verdict, verdict, "verdict", 0, blame_verdict),
+	FIELD(U32, cmd_shard_verdict, excused, "excused", 0),
+};
+const struct record_type cmd_shard_verdict_type = RECORD_TYPE("shard verdict", cmd_shard_verdict, shard_verdict_fields);
+
+static const struct field worker_verdict_fields[] = {
+	FIELD(STR, cmd_worker_verdict, id, "id", 0),
+	FIELD(U64, cmd_worker_verdict, version, "version", 0),
+	FIELD_SUB(RECORD, cmd_worker_verdict, verdict, "verdict", 0, blame_verdict),
+};
+const struct record_type cmd_worker_verdict_type =
+    RECORD_TYPE("worker verdict", cmd_worker_verdict, worker_verdict_fields);

@@ -146,7 +146,7 @@ static void on_link_frame(void *arg, uint16_t type, struct slab *slab, const uin
 	}
 	if (rc) {
 		(void)net_link_flush(in->link); /* the other side's log is better for it, nothing else depends on it */
-		if (in->exchange.claimed)
+		if (in->exchange.met && a->hooks.on_other_cluster)
 			a->hooks.on_other_cluster(a->hooks.arg, &in->exchange.peer);
 		drop_misfit(in, &e);
 	} else if (net_exchange_is_done(&in->exchange)) {
@@ -299,9 +299,14 @@ static void drop_other_clusters(struct incoming *list, const struct net_hello *s
 	}
 }
 
+static bool names_cluster(const struct net_hello *h)
+{
+	return h->cluster_id != 0 && !h->hides_cluster;
+}
+
 void net_acceptor_set_self(struct net_acceptor *a, const struct net_hello *self)
 {
-	if (a->id.self.cluster_id == 0 && self->cluster_id != 0) {
+	if (!names_cluster(&a->id.self) && names_cluster(self)) {
 		drop_other_clusters(a->unfinished, self);
 		drop_other_clusters(a->peers, self);
 	}

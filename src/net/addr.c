@@ -193,7 +193,7 @@ int net_listen(const char *addr, int *out, struct err *e)
 	if (errnum == EADDRINUSE)
 		return err_set(e, ERR_BUSY, "%s is in use by another process; stop it or choose another port", addr);
 	if (errnum == EADDRNOTAVAIL || errnum == EAFNOSUPPORT)
-		return err_set(e, ERR_INVALID, "%s is not an address of this machine", addr);
+		return err_set(e, ERR_INVALID, "%s is not an address of this machine, or not yet", addr);
 	return err_set_errno(e, ERR_SYSTEM, errnum, "cannot listen on %s", addr);
 }
 

@@ -6,7 +6,6 @@
 #ifndef NET_ADDR_H
 #define NET_ADDR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/socket.h>

@@ -48,6 +48,7 @@ struct net_dial {
 	uint64_t lookup_until_ms;
 	struct net_resolved found;
 	size_t tried;            /* addresses of `found` tried in this attempt */
+	bool tries_source;       /* This attempt goes to the peer's last source address, and not to its name. */
 	bool all_refused;        /* each of them refused */
 	unsigned refused_proofs; /* selects the secret for the next attempt */
 	struct err why;          /* why the last address failed */
@@ -80,16 +81,43 @@ static void drop_attempt(struct net_dial *d)
 	d->link = NULL;
 }
 
+/* Selects the address from which the peer last connected, unless the attempt that has failed included it. */
+static bool select_source(struct net_dial *d)
+{
+	struct net_addr source = { .port = d->addr.port };
+	struct net_resolved r;
+	net_lookup_get_source(d->text, source.host);
+	if (source.host[0] == '\0' || net_resolve(&source, &r, NULL) != 0)
+		return false;
+	for (size_t i = 0; i < d->found.count; i++) {
+		if (d->found.items[i].len == r.items[0].len &&
+		    memcmp(&d->found.items[i].addr, &r.items[0].addr, r.items[0].len) == 0)
+			return false;
+	}
+	d->found = r;
+	return true;
+}
+
 /* The attempt or the link is over: wait, and tell the owner. Last act of its caller. */
 static void fail(struct net_dial *d, bool refused, const struct err *why)
 {
 	const struct err copy = *why;
 	if (d->state == DIAL_UP && clock_mono_ms() - d->up_since_ms >= STEADY_MS)
 		d->delay_ms = DELAY_MIN_MS;
+	const bool was_up = d->state == DIAL_UP;
+	/* A source may be a gateway, or another server by now, so a failure there says nothing about the peer. */
+	const bool was_guess = d->tries_source && !was_up;
+	d->tries_source = !was_up && !was_guess && select_source(d);
 	drop_attempt(d);
 	d->state = DIAL_WAITING;
-	set_timer(d, d->delay_ms / 2 + rand_below(&d->m->rand, d->delay_ms + 1));
-	d->delay_ms = d->delay_ms * 2 < DELAY_MAX_MS ? d->delay_ms * 2 : DELAY_MAX_MS;
+	if (d->tries_source) {
+		set_timer(d, 0);
+	} else {
+		set_timer(d, d->delay_ms / 2 + rand_below(&d->m->rand, d->delay_ms + 1));
+		d->delay_ms = d->delay_ms * 2 < DELAY_MAX_MS ? d->delay_ms * 2 : DELAY_MAX_MS;
+	}
+	if (was_guess)
+		return;
 
 	const enum dial_report report = refused                     ? REPORT_REFUSED
 	                                : copy.code == ERR_IDENTITY ? REPORT_IDENTITY
@@ -245,6 +273,11 @@ static void begin_connecting(struct net_dial *d)
 static void begin_attempt(struct net_dial *d)
 {
 	struct err e;
+	d->exchange = (struct net_exchange){ 0 };
+	if (d->tries_source) {
+		begin_connecting(d);
+		return;
+	}
 	if (net_addr_is_numeric(&d->addr)) {
 		if (net_resolve(&d->addr, &d->found, &e) == 0)
 			begin_connecting(d);
@@ -336,9 +369,9 @@ struct net_link *net_dial_link(const struct net_dial *d)
 	return d->state == DIAL_UP ? d->link : NULL;
 }
 
-bool net_dial_met_other_cluster(const struct net_dial *d)
+const struct net_exchange *net_dial_exchange(const struct net_dial *d)
 {
-	return d->exchange.refusal == NET_REFUSED_CLUSTER;
+	return &d->exchange;
 }
 
 const char *net_dial_addr(const struct net_dial *d)

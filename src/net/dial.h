@@ -39,9 +39,9 @@ bool net_is_misfit(const struct err *why);
 /* Dials at the loop's next turn. ERR_INVALID: not a host:port. */
 MUST_CHECK int net_dial_new(struct net_dialler *m, const char *addr, enum net_purpose purpose,
                             const struct net_dial_hooks *hooks, struct net_dial **out, struct err *e);
-void net_dial_free(struct net_dial *d);                    /* accepts NULL */
-struct net_link *net_dial_link(const struct net_dial *d);  /* NULL: not up */
-bool net_dial_met_other_cluster(const struct net_dial *d); /* in its last handshake */
-const char *net_dial_addr(const struct net_dial *d);       /* as given */
+void net_dial_free(struct net_dial *d);                                 /* accepts NULL */
+struct net_link *net_dial_link(const struct net_dial *d);               /* NULL: not up */
+const struct net_exchange *net_dial_exchange(const struct net_dial *d); /* of the last attempt */
+const char *net_dial_addr(const struct net_dial *d);                    /* as given */
 
 #endif /* NET_DIAL_H */

@@ -15,7 +15,6 @@
 #ifndef NET_FORWARD_H
 #define NET_FORWARD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

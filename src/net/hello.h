@@ -11,16 +11,19 @@
  * learns nothing to test guesses on. Without a secret the proofs are empty. A side with a secret never talks to one
  * without. While a secret is being replaced, an acceptor that was given the previous one too takes a proof by it, and
  * answers by it; a dialler takes either, and proves itself by the one its owner chooses. Nothing is allocated here;
- * each check of version and size comes before what it guards. Thread: any; a struct belongs to its link.
+ * each check of version and size comes before what it guards.
+ *
+ * Two servers of different clusters get no link. If both hellos have a lineage, they still exchange their proofs first,
+ * so that each can act on what the other is. Thread: any; a struct belongs to its link.
  */
 #ifndef NET_HELLO_H
 #define NET_HELLO_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 #include "base/err.h"
+#include "model/commands.h"
 #include "net/peers.h"
 #include "net/stream.h"
 
@@ -42,7 +45,13 @@ enum net_hello_frame {
 #define NET_HELLO_PROOF 32
 
 /* The `detail` of an ERR_IDENTITY from a link. */
-enum net_mismatch { NET_MISMATCH_OTHER, NET_MISMATCH_SECRET, NET_MISMATCH_TLS, NET_MISMATCH_SAME_ID };
+enum net_mismatch {
+	NET_MISMATCH_OTHER,
+	NET_MISMATCH_SECRET,
+	NET_MISMATCH_TLS,
+	NET_MISMATCH_SAME_ID,
+	NET_MISMATCH_RELEASE,
+};
 
 /* Fills `e`, which may be NULL, and returns ERR_IDENTITY. */
 int net_fail_identity(struct err *e, enum net_mismatch mismatch, const char *text);
@@ -72,13 +81,16 @@ enum net_refusal {
 /* Where this process dials the node of that name; NULL: it does not. */
 typedef const char *(*net_addr_of)(void *arg, const char *name);
 
+typedef bool (*net_is_predecessor)(void *arg, uint64_t cluster_id);
+
 /* What this process says of itself and by what it proves it. */
 struct net_identity {
 	struct net_hello self;
-	struct net_secrets secrets; /* what they point at is borrowed */
-	struct net_tls *tls;        /* links are under it; borrowed; NULL = plain */
-	net_addr_of addr_of;        /* asked by an acceptor under TLS; NULL: it knows nobody */
-	void *addr_arg;
+	struct net_secrets secrets;        /* what they point at is borrowed */
+	struct net_tls *tls;               /* links are under it; borrowed; NULL = plain */
+	net_addr_of addr_of;               /* asked by an acceptor under TLS; NULL: it knows nobody */
+	net_is_predecessor is_predecessor; /* asked by an acceptor; NULL: `self` names them all */
+	void *addr_arg;                    /* of both */
 };
 
 struct net_exchange {
@@ -88,13 +100,14 @@ struct net_exchange {
 	unsigned refused_proofs; /* the dialler's owner counts these, so that each attempt uses the next secret */
 	struct str secret;       /* for this side's proof; an acceptor uses the one that the dialler used */
 	bool checksums;          /* both sides support frame checksums, and the link has no TLS */
-	bool claimed; /* acceptor: the dialler authenticated, and takes this node for a server of another cluster */
-	uint16_t expected;        /* type of the frame to come; 0 = done or refused */
+	bool met;          /* The peer has authenticated, and was refused only because it belongs to another cluster. */
+	uint16_t expected; /* type of the frame to come; 0 = done or refused */
 	enum net_refusal refusal; /* why the other side was refused, or refused us */
 	struct net_hello self, peer;
 	const struct net_tls_session *tls; /* NULL = plain */
 	const char *host;                  /* dialled; NULL in an acceptor */
 	net_addr_of addr_of;               /* the identity's */
+	net_is_predecessor is_predecessor;
 	void *addr_arg;
 	/* The two hellos as they went over the wire; [0] is the dialler's. */
 	size_t hello_len[2];
@@ -119,6 +132,7 @@ void net_exchange_set_tls(struct net_exchange *x, const struct net_tls_session *
  * side: close, after sending `out` if it holds a frame. */
 MUST_CHECK int net_exchange_step(struct net_exchange *x, uint16_t type, const uint8_t *body, size_t len,
                                  struct net_hello_out *out, struct err *e);
-bool net_exchange_is_done(const struct net_exchange *x); /* both sides agreed; peer and purpose are valid */
+bool net_exchange_saw_other_cluster(const struct net_exchange *x); /* whether or not the peer authenticated */
+bool net_exchange_is_done(const struct net_exchange *x);           /* both sides agreed; peer and purpose are valid */
 
 #endif /* NET_HELLO_H */

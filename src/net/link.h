@@ -14,7 +14,6 @@
 #ifndef NET_LINK_H
 #define NET_LINK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

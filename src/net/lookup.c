@@ -1,7 +1,9 @@
 #include "net/lookup.h"
 
-#include <netinet/in.h>
+#include <netdb.h>
 #include <pthread.h>
+#include <stdio.h>
+#include <string.h>
 
 #include "base/clock.h"
 
@@ -11,10 +13,9 @@ struct name {
 	struct net_addr addr;
 	uint64_t used_ms;
 	bool running;
-	struct err failure;           /* of the last lookup; code 0: it succeeded */
-	struct net_resolved found;    /* by the last lookup that succeeded */
-	struct sockaddr_storage seen; /* the source of the peer's last connection */
-	socklen_t seen_len;
+	struct err failure;            /* of the last lookup; code 0: it succeeded */
+	struct net_resolved found;     /* by the last lookup that succeeded */
+	char source[NET_HOST_MAX + 1]; /* the IP address of the peer's last connection */
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* never held during a lookup */
@@ -79,38 +80,47 @@ int net_lookup_result(const struct net_addr *addr, struct net_resolved *out, str
 		err_set(e, ERR_BUSY, "cannot look up the host %s: the resolver does not respond", addr->host);
 	else
 		*e = n->failure;
-	if (e->code && n && n->seen_len && out->count < NET_RESOLVED_MAX) {
-		out->items[out->count].addr = n->seen;
-		out->items[out->count++].len = n->seen_len;
-	}
 	pthread_mutex_unlock(&lock);
 	return e->code;
 }
 
-void net_lookup_note_peer(const char *advertised, int fd)
+static bool parse_name(const char *advertised, struct net_addr *out)
 {
-	union {
-		struct sockaddr_storage storage;
-		struct sockaddr any;
-		struct sockaddr_in v4;
-		struct sockaddr_in6 v6;
-	} source = { 0 };
-	socklen_t len = sizeof(source);
-	struct net_addr addr;
-	if (net_addr_parse(advertised, &addr, NULL) != 0 || net_addr_is_numeric(&addr) ||
-	    getpeername(fd, &source.any, &len) != 0)
-		return;
-	if (source.any.sa_family == AF_INET)
-		source.v4.sin_port = htons(addr.port);
-	else if (source.any.sa_family == AF_INET6)
-		source.v6.sin6_port = htons(addr.port);
-	else
+	return net_addr_parse(advertised, out, NULL) == 0 && !net_addr_is_numeric(out);
+}
+
+void net_lookup_set_source(const char *advertised, const char *host)
+{
+	struct net_addr addr, source = { 0 };
+	snprintf(source.host, sizeof(source.host), "%s", host);
+	if (!parse_name(advertised, &addr) || !net_addr_is_numeric(&source))
 		return;
 	pthread_mutex_lock(&lock);
 	struct name *n = find_name(&addr);
-	if (n) {
-		n->seen = source.storage;
-		n->seen_len = len;
-	}
+	if (n)
+		memcpy(n->source, source.host, sizeof(n->source));
 	pthread_mutex_unlock(&lock);
+}
+
+void net_lookup_get_source(const char *advertised, char host[NET_HOST_MAX + 1])
+{
+	struct net_addr addr;
+	host[0] = '\0';
+	if (!parse_name(advertised, &addr))
+		return;
+	pthread_mutex_lock(&lock);
+	const struct name *n = find_name(&addr);
+	if (n)
+		memcpy(host, n->source, sizeof(n->source));
+	pthread_mutex_unlock(&lock);
+}
+
+void net_lookup_note_peer(const char *advertised, int fd)
+{
+	struct sockaddr_storage source;
+	socklen_t len = sizeof(source);
+	char host[NET_HOST_MAX + 1];
+	if (getpeername(fd, (struct sockaddr *)&source, &len) == 0 &&
+	    getnameinfo((struct sockaddr *)&source, len, host, sizeof(host), NULL, 0, NI_NUMERICHOST) == 0)
+		net_lookup_set_source(advertised, host);
 }

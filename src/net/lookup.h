@@ -12,8 +12,11 @@ void net_lookup_start(const struct net_addr *addr);
 /* Returns the result of the last lookup, or ERR_BUSY while it runs. On every error, `out` holds the addresses at which
  * the name was last known, if any. */
 MUST_CHECK int net_lookup_result(const struct net_addr *addr, struct net_resolved *out, struct err *e);
-/* Records that an authenticated peer which advertises this host:port is at the other end of `fd`. A server that starts
- * during an outage has no other way to find it. */
-void net_lookup_note_peer(const char *advertised, int fd);
+
+/* The source of a name is the IP address from which the authenticated peer that advertises this host:port last
+ * connected. It finds the peer during a DNS outage, and while a cache has the peer's old address. */
+void net_lookup_note_peer(const char *advertised, int fd); /* That peer is at the other end of `fd`. */
+void net_lookup_set_source(const char *advertised, const char *host);
+void net_lookup_get_source(const char *advertised, char host[NET_HOST_MAX + 1]); /* "" if unknown */
 
 #endif /* NET_LOOKUP_H */

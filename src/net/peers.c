@@ -52,8 +52,12 @@ static void on_dial_failed(void *arg, struct net_dial *d, bool is_news, bool ref
 	struct peer *p = arg;
 	if (net_is_misfit(why))
 		log_misfit(p->n, p->name, why);
-	if (why->code == ERR_IDENTITY && net_dial_met_other_cluster(d) && p->n->hooks.on_foreign_peer)
-		p->n->hooks.on_foreign_peer(p->n->hooks.arg, p->name);
+	const struct net_hooks *hooks = &p->n->hooks;
+	const struct net_exchange *x = net_dial_exchange(d);
+	if (x->met && hooks->on_other_cluster)
+		hooks->on_other_cluster(hooks->arg, p->name, &x->peer);
+	else if (why->code == ERR_IDENTITY && net_exchange_saw_other_cluster(x) && hooks->on_foreign_peer)
+		hooks->on_foreign_peer(hooks->arg, p->name);
 	if (!is_news)
 		return;
 	log_info("peer.down", "peer=%s addr=%s refused=%d reason=\"%s\"", p->name, net_dial_addr(d), refused, why->msg);
@@ -165,7 +169,8 @@ static void on_accept_forward(void *arg, const struct net_hello *from, struct ne
 static void on_accept_other_cluster(void *arg, const struct net_hello *from)
 {
 	struct net_peers *n = arg;
-	n->hooks.on_other_cluster(n->hooks.arg, from);
+	if (n->hooks.on_other_cluster)
+		n->hooks.on_other_cluster(n->hooks.arg, "", from);
 }
 
 static void on_accept_misfit(void *arg, const char *who, const struct err *why)
@@ -179,6 +184,12 @@ static const char *addr_of(void *arg, const char *name)
 	return p ? net_dial_addr(p->dial) : NULL;
 }
 
+static bool is_predecessor(void *arg, uint64_t cluster_id)
+{
+	const struct net_peers *n = arg;
+	return n->hooks.is_predecessor && n->hooks.is_predecessor(n->hooks.arg, cluster_id);
+}
+
 /* ---- all ---- */
 
 struct net_peers *net_peers_new(const struct net_options *o)
@@ -187,7 +198,12 @@ struct net_peers *net_peers_new(const struct net_options *o)
 	struct net_peers *n = mem_zalloc(sizeof(*n));
 	n->hooks = o->hooks;
 	const struct net_identity id = {
-		.self = o->self, .secrets = o->secrets, .tls = o->tls, .addr_of = addr_of, .addr_arg = n
+		.self = o->self,
+		.secrets = o->secrets,
+		.tls = o->tls,
+		.addr_of = addr_of,
+		.is_predecessor = is_predecessor,
+		.addr_arg = n,
 	};
 	const struct net_accept_hooks hooks = {
 		.arg = n,

@@ -10,7 +10,6 @@
 #ifndef NET_PEERS_H
 #define NET_PEERS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -32,9 +31,43 @@ struct net_peers;
  * used towards those that do not take the current one. */
 struct net_secrets {
 	struct str current, previous; /* empty = none */
-	/* The same files as 0.1.0 reads them, with BOM, CR and blank lines. Empty if that makes no difference. */
+	/* The same files with their BOM, CR and blank lines, from which 0.1.0 derived the keys of stored passwords.
+	 * Empty if that makes no difference. Links do not use them. */
 	struct str current_raw, previous_raw;
 };
+
+#define NET_PREDECESSORS_MAX 12 /* as many as fit a hello that has the longest name and address */
+
+/* What a server's cluster means to the servers of other clusters; see node/boot/rival.c. These numbers are sent. */
+enum net_standing {
+	NET_STANDING_UNKNOWN,   /* The hello has no lineage, as before release 0.9.0. */
+	NET_STANDING_MEMBER,    /* It votes and serves whenever its cluster can. */
+	NET_STANDING_RESTORED,  /* Its cluster has never served, and is about to. */
+	NET_STANDING_BLOCKED,   /* It is blocked or obsolete, so it neither votes nor serves. */
+	NET_STANDING_COPY,      /* Its cluster is a deliberate copy. */
+	NET_STANDING_REHEARSAL, /* It is alone, and only tests a backup. */
+	NET_STANDING_KEPT, /* Like a member. An operator chose it over its successor, which it names as a predecessor.
+	                    */
+};
+
+struct net_lineage {
+	enum net_standing standing;
+	/* The last entry of the state that was restored, until the cluster has served. After that, the last entry of
+	 * the log at the server's start. */
+	uint64_t origin_term, origin_index;
+	/* The clusters that this one descends from. If there are more, a reply still names the dialler's. */
+	uint64_t predecessors[NET_PREDECESSORS_MAX];
+	size_t predecessor_count;
+};
+
+static inline bool net_lineage_names(const struct net_lineage *l, uint64_t cluster_id)
+{
+	for (size_t i = 0; i < l->predecessor_count; i++) {
+		if (l->predecessors[i] == cluster_id)
+			return true;
+	}
+	return false;
+}
 
 /* What one side says of itself in the hello. */
 struct net_hello {
@@ -47,8 +80,12 @@ struct net_hello {
 	bool auth;                   /* its clients must say who they are */
 	bool guest;                  /* the dialler does not count the acceptor among the servers of its cluster */
 	bool has_leader;             /* it knows a leader of its cluster; always false before release 0.8.0 */
-	bool founder;                /* not sent: this node is or began alone, and wants net_hooks.on_other_cluster */
-	uint32_t entry_types;        /* newest entry type it applies */
+	/* The next two are not sent. They let a server without lineage authenticate, although its cluster is another.
+	 */
+	bool hears_claims;  /* Report such a dialler to net_hooks.on_other_cluster, unless it is a guest. */
+	bool hides_cluster; /* Name no cluster to such a server, so that the link comes up. */
+	struct net_lineage lineage;
+	uint32_t entry_types; /* newest entry type it applies */
 };
 
 /* One piece of a frame's body; `slab` (may be NULL: the bytes are copied) keeps `p` alive until it was sent. */
@@ -77,9 +114,11 @@ struct net_hooks {
 	void *forward_arg;
 	/* Optional: is `peer`, which is about to be dialled, in this node's Raft configuration? */
 	bool (*is_server)(void *arg, const char *peer);
-	/* Needed by a founder: an authenticated node dialled this one as a server of another cluster, and was refused.
-	 */
-	void (*on_other_cluster)(void *arg, const struct net_hello *from);
+	/* Optional: is this cluster among all the predecessors of this node's? */
+	bool (*is_predecessor)(void *arg, uint64_t cluster_id);
+	/* Optional: a server of another cluster has authenticated, and the link was closed. `peer` is the name that it
+	 * was dialled under, or "" if it dialled this node. Called after each attempt. */
+	void (*on_other_cluster)(void *arg, const char *peer, const struct net_hello *from);
 	/* Optional: a dialled peer belongs to another cluster. It has not authenticated. Called after each attempt. */
 	void (*on_foreign_peer)(void *arg, const char *peer);
 };
@@ -98,7 +137,8 @@ struct net_options {
 struct net_peers *net_peers_new(const struct net_options *o);
 void net_peers_free(struct net_peers *n); /* accepts NULL */
 
-/* For hellos from here on. It closes the links of other clusters that were accepted while this node named none. */
+/* For hellos from here on. It closes the links of other clusters that were accepted while this node named none, or
+ * hid its own. */
 void net_peers_set_self(struct net_peers *n, const struct net_hello *self);
 /* Dials `name` at `addr` and keeps redialling (random 50-150 ms at first, then up to 1 s; the name is looked up anew
  * each time); a changed address replaces the link. */

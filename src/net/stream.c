@@ -152,6 +152,11 @@ bool net_stream_has_more(const struct net_stream *s)
 	return s->tls && net_tls_session_has_more(s->tls);
 }
 
+bool net_stream_awaits_hello(const struct net_stream *s)
+{
+	return s->tls && net_tls_session_awaits_hello(s->tls);
+}
+
 const char *net_stream_why(const struct net_stream *s)
 {
 	return s->tls ? net_tls_session_why(s->tls) : "";

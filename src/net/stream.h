@@ -10,7 +10,6 @@
 #ifndef NET_STREAM_H
 #define NET_STREAM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 #include <sys/uio.h>
@@ -47,6 +46,7 @@ bool net_stream_shutdown(struct net_stream *s);
 int net_stream_waits(const struct net_stream *s, bool reads, bool writes);
 int net_stream_ready(const struct net_stream *s, int events);
 bool net_stream_has_more(const struct net_stream *s);
+bool net_stream_awaits_hello(const struct net_stream *s); /* see net_tls_session_awaits_hello */
 
 const char *net_stream_why(const struct net_stream *s); /* a sentence about -EPROTO */
 /* Was it plain HTTP that came where TLS was due? Then true, and the stream is a plain one from here on, with the first

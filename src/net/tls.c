@@ -350,6 +350,16 @@ bool net_tls_session_has_more(const struct net_tls_session *s)
 	return s->more;
 }
 
+bool net_tls_session_awaits_hello(const struct net_tls_session *s)
+{
+	const OSSL_HANDSHAKE_STATE state = SSL_get_state(s->ssl);
+	char finished;
+	/* TLS 1.3 waits in this state after the server's Finished, but also after a HelloRetryRequest. */
+	if (state == TLS_ST_EARLY_DATA)
+		return SSL_get_finished(s->ssl, &finished, sizeof(finished)) == 0;
+	return state == TLS_ST_BEFORE || state == TLS_ST_SR_CLNT_HELLO;
+}
+
 const char *net_tls_session_why(const struct net_tls_session *s)
 {
 	return s->why;

@@ -12,7 +12,6 @@
 #ifndef NET_TLS_H
 #define NET_TLS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
@@ -70,6 +69,8 @@ enum net_direction net_tls_session_read_wants(const struct net_tls_session *s);
 enum net_direction net_tls_session_write_wants(const struct net_tls_session *s);
 /* Bytes may wait that the socket no longer holds: recv again before waiting for it. */
 bool net_tls_session_has_more(const struct net_tls_session *s);
+/* True if a server's next read may be the costly step of the handshake, with the key exchange and the signature. */
+bool net_tls_session_awaits_hello(const struct net_tls_session *s);
 const char *net_tls_session_why(const struct net_tls_session *s); /* a sentence about -EPROTO */
 bool net_tls_session_is_http(const struct net_tls_session *s);    /* -EPROTO, and what came was plain HTTP */
 

@@ -19,6 +19,7 @@
 #include "base/mem.h"
 #include "fsm/changes/changes.h"
 #include "fsm/members/bare_servers.h"
+#include "fsm/recovery/recovery.h"
 
 #define RETRY_FIRST_MS 100
 #define RETRY_LONGEST_MS 5000
@@ -51,6 +52,7 @@ void node_apply_hand_out(struct node *n, const struct entry *committed, size_t c
 			n->heartbeats.bytes += committed[i].len;
 		} else {
 			n->sync.last_write = committed[i].index;
+			n->sync.writes++;
 		}
 	}
 	const bool put = queue_put(n->apply_in, &b);
@@ -166,6 +168,8 @@ static struct node_reports *make_reports(const struct node *n, struct store_txn 
 {
 	struct node_reports *r = mem_zalloc(sizeof(*r) + members->count * sizeof(r->rows[0]));
 	r->room = members->count;
+	r->predecessor_count = fsm_list_predecessors(txn, r->predecessors, NODE_PREDECESSORS_MAX);
+	r->yields = n->o.yields_to_brokers && fsm_has_broker(members); /* for a server that has no row yet */
 	for (size_t i = 0; i < members->count; i++) {
 		const struct fsm_member *m = &members->rows[i];
 		/* Imported with an address between servers: it was a server of another cluster, and may be one here. */
@@ -175,7 +179,7 @@ static struct node_reports *make_reports(const struct node *n, struct store_txn 
 			r->own_row = true;
 			r->yields = n->o.yields_to_brokers && fsm_server_lacks_broker(members, m);
 			r->has_broker = fsm_has_registered_broker(members);
-			r->vacates = r->yields && r->has_broker && fsm_server_can_vacate(txn, m->id);
+			r->vacates = n->o.vacates && r->yields && r->has_broker && fsm_server_can_vacate(txn, m->id);
 			r->own_extra_set = is_own_extra_set(n, m, r->yields, &r->policies) && !imported;
 		}
 		if (imported || m->id.len > RAFT_NAME_MAX)

@@ -118,7 +118,7 @@ void node_clock_turn(struct node *n)
 	n->clock.next_ping_ms = n->now + PING_MS;
 	for (uint32_t i = 0; i < n->conf.count; i++) {
 		const struct net_hello *peer = node_links_heard(n, &n->conf.servers[i]);
-		if (peer && wire_is_extensible(peer->entry_types))
+		if (peer)
 			(void)node_send_record(n, peer->name, WIRE_CLOCK, &ping_type, &ping);
 	}
 }

@@ -4,7 +4,6 @@
 #ifndef NODE_CLUSTER_INTERNAL_H
 #define NODE_CLUSTER_INTERNAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -60,9 +59,14 @@ struct node_migration {
 	uint32_t finished; /* enum fsm_format, as last seen; 0 at start */
 	raft_term term;    /* of the last step proposed */
 	raft_index index;  /* that step is at or before this index */
+
+	_Atomic bool checks_policies;  /* node_set_policies_loaded has been called, */
+	_Atomic raft_term loaded_term; /* last with this term */
+	bool awaits_policies;          /* This node leads in another term. */
 };
 
 void node_migrate_turn(struct node *n);
+bool node_migrate_holds_writes(const struct node *n); /* Must all other entries wait for a migration entry? */
 
 /* ---- who belongs to the cluster (membership.c) ---- */
 

@@ -86,9 +86,9 @@ struct node_log_batch {
 	uint64_t cluster_id; /* above 0: write it down before anything else */
 	bool minted;         /* of cluster_id */
 	bool admitted;
-	bool fence;  /* call node_dir_fence */
-	bool rejoin; /* call node_rejoin_write_marker */
-	bool rival;  /* call node_rival_write_marker */
+	bool fence;                 /* call node_dir_fence */
+	bool rejoin;                /* call node_rejoin_write_marker */
+	struct node_marker *marker; /* owned: call node_marker_store */
 	bool hard_state;
 	raft_term term;
 	node_id vote;
@@ -150,13 +150,16 @@ struct node_report {
 	uint32_t entry_types;
 	enum node_row row;
 };
+#define NODE_PREDECESSORS_MAX 256
 struct node_reports {
-	bool own_row;       /* this node has a member row */
-	bool own_extra_set; /* and it says what the options say */
-	bool yields;        /* node_options.yields_to_brokers applies now */
-	bool vacates;       /* and it still has partitions to give up */
-	bool has_broker;    /* Some broker has registered. */
-	uint64_t policies;  /* and this of the policies' files: see node_set_policies */
+	bool own_row;                                 /* this node has a member row */
+	bool own_extra_set;                           /* and it says what the options say */
+	bool yields;                                  /* node_options.yields_to_brokers applies now */
+	bool vacates;                                 /* and it still has partitions to give up */
+	bool has_broker;                              /* Some broker has registered. */
+	uint64_t policies;                            /* and this of the policies' files: see node_set_policies */
+	uint64_t predecessors[NODE_PREDECESSORS_MAX]; /* the clusters that this one descends from */
+	size_t predecessor_count;
 	size_t count;
 	size_t room;               /* of rows */
 	size_t broker_count;       /* the last rows, of which only the names count */
@@ -182,6 +185,7 @@ struct node_sync_job {
 	_Atomic bool busy;
 	raft_index last_applied; /* consensus': what the last sync covers */
 	raft_index last_write;   /* the newest entry handed to apply that is not a heartbeat */
+	uint64_t writes;         /* how many of those there have been */
 	uint64_t next_ms;
 };
 

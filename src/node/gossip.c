@@ -52,7 +52,7 @@ void node_gossip_turn(struct node *n)
 	struct slab *s = atomic_exchange(&n->gossip.outgoing, NULL);
 	const struct net_piece piece = { s->data, s->len, s };
 	for (uint32_t i = 0; i < n->status.conf.count; i++) {
-		if (n->status.servers[i].gossips)
+		if (n->status.servers[i].connected)
 			(void)net_peers_send(n->net, n->status.conf.servers[i].name, WIRE_HEALTH, &piece, 1);
 	}
 	slab_unref(s);

@@ -55,9 +55,7 @@ static void on_frame(void *arg, const struct net_hello *from, uint16_t type, str
 
 static void on_partial(void *arg, const struct net_hello *from)
 {
-	/* A leader of release 0.1.0 would take the extra responses as a reason to send its snapshot chunk again. */
-	if (wire_is_extensible(from->entry_types))
-		inbox_add(arg, NODE_EVENT_PARTIAL)->hello = *from;
+	inbox_add(arg, NODE_EVENT_PARTIAL)->hello = *from;
 }
 
 static void on_foreign_peer(void *arg, const char *peer)
@@ -65,9 +63,16 @@ static void on_foreign_peer(void *arg, const char *peer)
 	memcpy(inbox_add(arg, NODE_EVENT_FOREIGN_PEER)->peer, peer, strnlen(peer, NET_NAME_MAX));
 }
 
-static void on_other_cluster(void *arg, const struct net_hello *from)
+static void on_other_cluster(void *arg, const char *peer, const struct net_hello *from)
 {
-	inbox_add(arg, NODE_EVENT_OTHER_CLUSTER)->hello = *from;
+	struct node_event *ev = inbox_add(arg, NODE_EVENT_OTHER_CLUSTER);
+	ev->hello = *from;
+	memcpy(ev->peer, peer, strnlen(peer, NET_NAME_MAX));
+}
+
+static bool is_predecessor(void *arg, uint64_t cluster_id)
+{
+	return node_lineage_has_predecessor(arg, cluster_id);
 }
 
 static bool is_server(void *arg, const char *peer)
@@ -83,6 +88,7 @@ struct net_hooks node_net_hooks(struct node *n)
 		                   .on_frame = on_frame,
 		                   .on_partial = on_partial,
 		                   .is_server = is_server,
+		                   .is_predecessor = is_predecessor,
 		                   .on_foreign_peer = on_foreign_peer,
 		                   .on_other_cluster = on_other_cluster };
 }
@@ -162,6 +168,7 @@ static void on_frame_event(struct node *n, const struct node_event *ev)
 	case WIRE_JOIN_REPLY: node_join_on_reply(n, ev); break;
 	case WIRE_DIGESTS: node_compare_on_frame(n, ev); break;
 	case WIRE_HEALTH: node_gossip_on_frame(n, ev); break;
+	case WIRE_REACH: node_reach_on_frame(n, ev); break;
 	default: node_bad_frame(n, ev, "unknown type"); break;
 	}
 }
@@ -169,6 +176,7 @@ static void on_frame_event(struct node *n, const struct node_event *ev)
 static void on_up_event(struct node *n, const struct node_event *ev)
 {
 	node_links_on_up(n, ev);
+	node_reach_on_up(n);
 	node_join_on_up(n, ev);
 	node_identity_on_up(n, ev->peer);
 	if (node_links_is_probe(ev->peer))
@@ -189,6 +197,7 @@ static void on_down_event(struct node *n, const struct node_event *ev)
 	if (id == 0)
 		return;
 	node_gossip_forget(n, id);
+	node_reach_on_down(n, id);
 	raft_peer_lost(n->raft, id, ev->refused);
 }
 
@@ -197,7 +206,7 @@ static void on_event(struct node *n, const struct node_event *ev)
 	switch (ev->kind) {
 	case NODE_EVENT_FRAME: on_frame_event(n, ev); break;
 	case NODE_EVENT_PARTIAL: raft_peer_sending(n->raft, ev->hello.incarnation); break;
-	case NODE_EVENT_OTHER_CLUSTER: node_identity_on_other_cluster(n, &ev->hello); break;
+	case NODE_EVENT_OTHER_CLUSTER: node_identity_on_met(n, ev->peer, &ev->hello); break;
 	case NODE_EVENT_FOREIGN_PEER: node_identity_on_foreign_peer(n, ev->peer); break;
 	case NODE_EVENT_UP: on_up_event(n, ev); break;
 	case NODE_EVENT_DOWN: on_down_event(n, ev); break;
@@ -216,6 +225,7 @@ void node_inbox_drain(struct node *n)
 		slab_unref(ev.slab);
 	}
 	n->inbox.count = 0;
+	n->inbox.observed = 0;
 }
 
 void node_inbox_discard(struct node *n)
@@ -223,4 +233,5 @@ void node_inbox_discard(struct node *n)
 	for (size_t i = 0; i < n->inbox.count; i++)
 		slab_unref(n->inbox.events[i].slab);
 	n->inbox.count = 0;
+	n->inbox.observed = 0;
 }

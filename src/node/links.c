@@ -10,6 +10,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "net/hello.h"
+
 #define OTHER_ADDRESS_MS 2000 /* a link is down so long before the other address is tried */
 #define LINGER_MS 5000        /* a link to who was removed is kept so long */
 #define KEEP_LEADER_MS 10000  /* and one to a leader that no configuration names, behind its last message */
@@ -78,6 +80,11 @@ struct node_link *node_links_hold(struct node *n, const char *name, const char *
 bool node_links_reach(const struct node *n, const struct node_link *l)
 {
 	return net_peers_is_up(n->net, l->name) && strcmp(l->heard.name, l->name) == 0;
+}
+
+bool node_links_is_too_old(const struct node_link *l)
+{
+	return l->down_why == ERR_IDENTITY && l->down_detail == NET_MISMATCH_RELEASE;
 }
 
 bool node_links_is_probe(const char *name)
@@ -246,9 +253,7 @@ bool node_send_record(struct node *n, const char *to, uint16_t type, const struc
 {
 	if (!n->net)
 		return false;
-	const struct node_link *l = node_links_find(n, to);
-	const struct record_type known = l && wire_is_extensible(l->heard.entry_types) ? *t : record_without_added(t);
-	wire_put_record(&n->wire, &known, rec);
+	wire_put_record(&n->wire, t, rec);
 	size_t count;
 	const struct net_piece *pieces = wire_pieces(&n->wire, &count);
 	return net_peers_send(n->net, to, type, pieces, count);

@@ -23,6 +23,7 @@ static void free_batch(struct node_log_batch *b)
 {
 	for (size_t i = 0; i < b->count; i++)
 		entry_unref(&b->entries[i]);
+	mem_free(b->marker);
 	mem_free(b);
 }
 
@@ -85,8 +86,8 @@ void node_log_drain(struct node *n)
 		n->log_feed.in_flight--;
 		if (b->ticket != 0)
 			raft_persisted(n->raft, b->ticket, b->status);
-		else if (b->status == 0 && b->rival)
-			node_rival_on_marker_written(n);
+		else if (b->status == 0 && b->marker)
+			node_rival_on_marker_stored(n, b->marker);
 		else if (b->status == 0)
 			node_bootstrap_written(n);
 		free_batch(b);
@@ -157,8 +158,8 @@ static int write_all(struct node *n, const struct node_log_batch *first, struct 
 			rc = node_dir_fence(&n->dir, e);
 		else if (b->rejoin)
 			rc = node_rejoin_write_marker(n, e);
-		else if (b->rival)
-			rc = node_rival_write_marker(n, e);
+		else if (b->marker)
+			rc = node_marker_store(&n->dir, b->marker, e);
 	}
 	if (rc == 0)
 		rc = write_hard_state(n, first, e);

@@ -164,12 +164,16 @@ uint64_t node_turn(struct node *n, uint64_t now_ms)
 	n->now = now_ms;
 	if (n->stopped[0] != '\0')
 		return stopped_turn(n);
+	node_rival_observe(n);
 	if (n->rival.state != NODE_RIVAL_NONE)
 		return rival_turn(n);
+	if (n->rival.wait_until_ms != 0) /* Events and requests stay queued. */
+		return n->rival.wait_until_ms;
 	take_inputs(n);
 	uint64_t next = node_sooner(node_links_turn(n), node_bootstrap_turn(n));
 	node_register_drain(n);
 	next = node_sooner(next, node_register_turn(n)); /* before proposals: it makes one on the leader */
+	next = node_sooner(next, node_scrub_turn(n));    /* before the migration, which waits for its first round */
 	node_migrate_turn(n);
 	next = node_sooner(next, node_propose_drain(n));
 	node_read_drain(n);
@@ -187,12 +191,13 @@ uint64_t node_turn(struct node *n, uint64_t now_ms)
 	next = node_sooner(next, node_snapshot_turn(n));
 	next = node_sooner(next, node_install_turn(n));
 	next = node_sooner(next, node_room_turn(n));
-	next = node_sooner(next, node_scrub_turn(n));
 	next = node_sooner(next, node_compare_turn(n));
 	node_identity_turn(n);
+	node_lineage_turn(n);
 	node_clock_turn(n);
 	node_status_publish(n);
 	node_gossip_turn(n);
+	node_reach_turn(n);
 	next = node_sooner(next, node_start_turn(n));
 	next = node_sooner(next, n->raft_deadline);
 	return is_more_queued(n) || n->stopped[0] != '\0' ? now_ms : next;

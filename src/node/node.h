@@ -7,7 +7,6 @@
 #define NODE_NODE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/entry.h"
@@ -45,7 +44,9 @@ struct node_options {
 	bool learner;            /* --learner */
 	bool bootstrap;          /* --bootstrap or --dev: a cluster of this one node */
 	bool auth;               /* do clients have to say who they are; told to the others */
-	bool yields_to_brokers;  /* It leaves all partitions to the brokers, unless one is beside it. */
+	bool admits_no_server;   /* It has logins to protect, and no means to authenticate another server. */
+	bool yields_to_brokers;  /* It leaves new partitions to the brokers, unless one is beside it. */
+	bool vacates;            /* It then also gives up those that it has, and their records. */
 	bool own_partitions;     /* may partitions be placed here */
 	const char *tags_json;   /* member tags, a JSON object; NULL = {} */
 	const char *build;       /* version text for the member record */
@@ -58,8 +59,9 @@ struct node_options {
 	uint32_t snapshots_kept;      /* default 2 */
 	uint32_t create_gate_s;       /* node_may_create, at the latest; default 60 */
 	uint32_t founder_wait_ms;     /* a lone founder listens this long for former peers before it serves */
-	uint32_t rival_wait_ms;       /* A restored server looks this long for a running cluster; 0 = it does not. */
-	bool allow_second_cluster;    /* --allow-second-cluster: it neither looks nor stays blocked. */
+	uint32_t stop_wait_ms;        /* A voter that is stopping waits this long for the others to link up. */
+	uint32_t rival_wait_ms;       /* A restored server looks this long for a rival; 0 = no start does. */
+	bool allow_second_cluster;    /* --allow-second-cluster: it is neither blocked nor obsolete. */
 	uint32_t map_gib;             /* LMDB map, 0 = 1024 */
 	bool sync_fsm;                /* --sync fsm */
 	uint64_t room_reserve;        /* bytes of the disk that only deletes may use; 0 = the disk is not looked at */
@@ -174,6 +176,7 @@ enum node_change_refusal {
 	NODE_CHANGE_NO_MAJORITY,   /* of the voters left too few answer */
 	NODE_CHANGE_FULL,          /* RAFT_SERVERS_MAX */
 	NODE_CHANGE_REMOVED,       /* joiners only: it was a member and is none any more */
+	NODE_CHANGE_NO_SECRET,     /* see admits_no_server */
 };
 
 /* One question and its answer, with two holders: the asker, and the node once it took it. */
@@ -225,6 +228,9 @@ void node_ask_history(struct node *n, struct node_history *h);
  * record; 0: there are none. */
 #define NODE_POLICIES_TAG "veena.policies"
 void node_set_policies(struct node *n, uint64_t digest);
+/* Reports that this leader has loaded every active policy in `term`, or with 0 that it has not. From the first call on,
+ * the data of the previous release migrates only in such a term. Any thread. */
+void node_set_policies_loaded(struct node *n, raft_term term);
 /* Likewise the flags behind settings, where they are not the defaults: "max_moves=4 min_voters=1". It is one of the
  * tags in the options. */
 #define NODE_FLAGS_TAG "veena.flags"
@@ -240,7 +246,6 @@ struct node_server_view {
 	bool heard;           /* its hello was, from the incarnation in the configuration */
 	bool answers;         /* leader: it did within two election timeouts */
 	bool connected;       /* the link to that incarnation is up */
-	bool gossips;         /* both run a release that sends health reports */
 	bool never_votes;     /* it was started with --learner */
 	bool auth;            /* its clients must say who they are */
 };
@@ -253,6 +258,7 @@ struct node_blocker {
 	char id[RAFT_NAME_MAX + 1];
 	char build[NODE_BUILD_MAX + 1]; /* "" = not known */
 	uint32_t entry_types;           /* newest it is known to apply */
+	bool awaits_policies;           /* It is this leader, and could apply more; see node_set_policies_loaded. */
 };
 
 /* Snapshots, and images taken from a leader. */
@@ -286,12 +292,17 @@ struct node_room {
 enum node_alarm_kind {
 	NODE_ALARM_FOREIGN_PEER,  /* this node is alone, and its options name a server of another cluster */
 	NODE_ALARM_OTHER_CLUSTER, /* it takes this node for a server of the cluster `value` */
-	NODE_ALARM_REFUSED,       /* the process at its address has another cluster id, secret or certificate */
-	NODE_ALARM_ROLLED_BACK,   /* it lost entries up to `value`, which it had acknowledged */
-	NODE_ALARM_AHEAD,         /* it has committed up to `value`, beyond this leader's log */
-	NODE_ALARM_DUPLICATE,     /* a second process runs on a copy of its data directory */
-	NODE_ALARM_CLOCK_SKEW,    /* its wall clock is `value` milliseconds ahead of this node's */
-	NODE_ALARM_DIGEST,        /* its state differs from this node's at index `value` */
+	NODE_ALARM_PREDECESSOR,   /* it is a server of the running cluster `value`, from which this one descends */
+	NODE_ALARM_SUCCESSOR,     /* it is a server of the running cluster `value`, which descends from this one */
+	NODE_ALARM_SIBLING, /* it is a server of the running cluster `value`, which shares a predecessor with this one
+	                     */
+	NODE_ALARM_REFUSED, /* the process at its address has another cluster id, secret or certificate */
+	NODE_ALARM_TOO_OLD, /* the process at its address runs a release that this one refuses */
+	NODE_ALARM_ROLLED_BACK, /* it lost entries up to `value`, which it had acknowledged */
+	NODE_ALARM_AHEAD,       /* it has committed up to `value`, beyond this leader's log */
+	NODE_ALARM_DUPLICATE,   /* a second process runs on a copy of its data directory */
+	NODE_ALARM_CLOCK_SKEW,  /* its wall clock is `value` milliseconds ahead of this node's */
+	NODE_ALARM_DIGEST,      /* its state differs from this node's at index `value` */
 	NODE_ALARM_COUNT,
 };
 
@@ -301,10 +312,15 @@ struct node_alarm {
 	int64_t value;
 };
 
-/* A restored, recovered or imported server serves only if it finds no other cluster with a leader. */
-enum node_rival_state { NODE_RIVAL_NONE, NODE_RIVAL_CHECKING, NODE_RIVAL_BLOCKED };
+/* Whether another cluster keeps this server from serving; see boot/rival.c. */
+enum node_rival_state { NODE_RIVAL_NONE, NODE_RIVAL_CHECKING, NODE_RIVAL_BLOCKED, NODE_RIVAL_OBSOLETE };
 
-#define NODE_REASON_SIZE 480 /* bytes of a text that says why a server does not serve */
+static inline bool node_rival_is_final(enum node_rival_state state)
+{
+	return state == NODE_RIVAL_BLOCKED || state == NODE_RIVAL_OBSOLETE;
+}
+
+#define NODE_REASON_SIZE 640 /* bytes of a text that says why a server does not serve */
 
 struct node_status {
 	char id[RAFT_NAME_MAX + 1];
@@ -388,7 +404,7 @@ void node_get_status(const struct node *n, struct node_status *out);
 bool node_is_leader(const struct node *n); /* one atomic load */
 /* Whether `id` is this node, and gives up its partitions to the first broker. That needs the option, and a process that
  * was running before that broker registered: an earlier one may have been told to keep them. */
-bool node_yields_to_brokers(const struct node *n, struct str id);
+bool node_vacates_for_brokers(const struct node *n, struct str id);
 raft_term node_term(const struct node *n);
 int64_t node_contact_age_ms(const struct node *n); /* -1 = none; what X-Veena-Contact-Ms shows */
 /* How old this replica may be; -1 = unknown. It exceeds the contact age on a follower that hears its leader but cannot

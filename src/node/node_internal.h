@@ -13,6 +13,8 @@
 #include "fsm/fsm.h"
 #include "model/entry.h"
 #include "model/rules.h"
+#include "node/boot/lineage.h"
+#include "node/boot/marker.h"
 #include "node/boot/rival.h"
 #include "node/clock.h"
 #include "node/cluster_internal.h"
@@ -23,6 +25,7 @@
 #include "node/membership/identity.h"
 #include "node/node.h"
 #include "node/peers_internal.h"
+#include "node/reach.h"
 #include "node/snapshot/compaction.h"
 #include "node/snapshot_internal.h"
 #include "node/wire.h"
@@ -60,6 +63,8 @@ struct node_pending_ring {
 };
 
 void node_answer(const struct node_reply_to *to, int code, raft_index index, uint64_t detail); /* any thread */
+/* Appends an entry ahead of the queues, and takes `slab`. The caller gets no result. */
+void node_propose_at_once(struct node *n, struct slab *slab, unsigned type);
 uint64_t node_propose_drain(struct node *n);                          /* returns the next deadline */
 bool node_propose_has_more(const struct node *n);                     /* that may be taken now */
 void node_pending_take(struct node *n, struct node_apply_item *item); /* fills in the replies for its entry */
@@ -125,8 +130,9 @@ void node_fill_hello(const struct node *n, struct net_hello *out);
 struct node_stop {
 	_Atomic bool asked;
 	_Atomic bool drained;
-	uint64_t begun_ms;
-	uint64_t give_up_ms; /* 0 = not begun */
+	uint64_t begun_ms;   /* 0 = not begun */
+	bool has_waited;     /* for the other voters to link up */
+	uint64_t give_up_ms; /* of the handover; 0 = not begun */
 	uint64_t next_try_ms;
 };
 
@@ -197,6 +203,7 @@ struct node {
 	size_t link_count;
 	struct node_inbox inbox;
 	struct node_bootstrap boot;
+	struct node_lineage lineage;
 	struct node_rival rival;
 	struct node_registration registration;
 	struct node_membership membership;
@@ -242,7 +249,7 @@ struct node {
 	struct queue *chunks;                       /* struct node_send * -> consensus */
 	_Atomic raft_index compact_upto;            /* the log thread may remove what is at or below */
 	_Atomic(struct node_reports *) new_reports; /* apply -> consensus; taken by exchange */
-	_Atomic bool ran_without_brokers;           /* See node_yields_to_brokers. */
+	_Atomic bool ran_without_brokers;           /* See node_vacates_for_brokers. */
 	_Atomic uint64_t apply_due_ms;              /* apply wants a turn at this time; 0 = when something comes */
 	struct node_stages stages;                  /* queue, replicate: consensus thread; fsync: log; apply: apply */
 	_Atomic uint64_t apply_errors;
@@ -257,6 +264,7 @@ struct node {
 	char sync_reason[256];
 	struct node_stop stop;
 	struct node_gossip gossip;
+	struct node_reach reach;
 	struct node_status_board board;
 	size_t window_bytes;       /* appended since window_ends[1]; consensus thread */
 	raft_index window_ends[2]; /* of the last two full windows, the older first */

@@ -28,6 +28,7 @@ struct node_link {
 	int down_why;                        /* ERR_* of the last failure; 0 = it is up, or was not tried yet */
 	int down_detail;                     /* of that error */
 	char down_text[192];
+	bool has_responded;              /* since the start: it has sent its hello, or refused the connection */
 	uint64_t home_ms;                /* last frame from the address that the configuration names */
 	uint64_t away_since_ms, away_ms; /* first and last of a run of frames from another address */
 };
@@ -44,8 +45,8 @@ enum node_event_kind {
 /* What net told us since the last turn. Kept until raft was ticked: raft must know how late it is first. */
 struct node_event {
 	enum node_event_kind kind;
-	struct net_hello hello;      /* FRAME, PARTIAL, UP: of the peer */
-	char peer[NET_NAME_MAX + 1]; /* UP, DOWN: dialled under this name */
+	struct net_hello hello;      /* FRAME, PARTIAL, UP, OTHER_CLUSTER: of the peer */
+	char peer[NET_NAME_MAX + 1]; /* dialled under this name; "" if the peer dialled */
 	bool refused;                /* DOWN */
 	int why;                     /* DOWN: ERR_* */
 	int why_detail;              /* DOWN */
@@ -59,6 +60,7 @@ struct node_event {
 struct node_inbox {
 	struct node_event *events;
 	size_t count, cap;
+	size_t observed; /* so many were shown to node_rival_observe */
 	struct log_limit bad_frame, other_cluster;
 };
 
@@ -75,6 +77,7 @@ void node_links_on_down(struct node *n, const struct node_event *ev);
 struct node_link *node_links_hold(struct node *n, const char *name, const char *addr, uint64_t until_ms);
 void node_links_redial(struct node *n, const struct node_link *l);      /* Replaces the connection with a new one. */
 bool node_links_reach(const struct node *n, const struct node_link *l); /* Is it up, with the right server? */
+bool node_links_is_too_old(const struct node_link *l);                  /* The peer was refused for its release. */
 struct node_link *node_links_find(struct node *n, const char *name);    /* NULL: none */
 const struct net_hello *node_links_heard(const struct node *n, const struct raft_server *s); /* NULL: not yet */
 /* Dialled by its address to learn who is there: no server's name has a slash. */

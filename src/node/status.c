@@ -107,14 +107,15 @@ static void put_hello(const struct node *n, uint64_t cluster_id, node_id incarna
                       enum node_rival_state rival, struct net_hello *out)
 {
 	memset(out, 0, sizeof(*out));
-	out->cluster_id = rival == NODE_RIVAL_CHECKING ? 0 : cluster_id; /* See boot/rival.c. */
+	out->cluster_id = cluster_id;
+	out->hides_cluster = rival == NODE_RIVAL_CHECKING;
 	out->incarnation = incarnation;
 	snprintf(out->name, sizeof(out->name), "%s", n->o.id);
 	snprintf(out->addr, sizeof(out->addr), "%s", n->o.cluster_addr);
 	out->empty = servers == 0;
 	out->learner = n->o.learner;
 	out->auth = n->o.auth;
-	out->founder = servers == 1 || node_founds_alone(&n->o);
+	out->hears_claims = servers == 1 || node_founds_alone(&n->o);
 	out->entry_types = n->o.max_entry_type;
 }
 
@@ -122,6 +123,8 @@ void node_fill_hello(const struct node *n, struct net_hello *out)
 {
 	put_hello(n, n->self.cluster_id, n->self.incarnation, n->conf.count, n->rival.state, out);
 	out->has_leader = n->has_leader;
+	node_lineage_describe(n, &out->lineage);
+	out->hears_claims |= out->lineage.predecessor_count > 0;
 }
 
 /* ---- any thread ---- */
@@ -153,9 +156,9 @@ void node_self_hello(const struct node *n, struct net_hello *out)
 	put_hello(n, s.cluster_id, s.incarnation, s.conf.count, s.rival, out);
 }
 
-bool node_yields_to_brokers(const struct node *n, struct str id)
+bool node_vacates_for_brokers(const struct node *n, struct str id)
 {
-	return n->o.yields_to_brokers && str_is(id, n->o.id) &&
+	return n->o.yields_to_brokers && n->o.vacates && str_is(id, n->o.id) &&
 	       atomic_load_explicit(&n->ran_without_brokers, memory_order_relaxed);
 }
 

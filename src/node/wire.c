@@ -311,6 +311,18 @@ static const struct field digests_fields[] = {
 };
 const struct record_type wire_digests_type = RECORD_TYPE("digests", wire_digests, digests_fields);
 
+static const struct field reach_link_fields[] = {
+	FIELD(U64, wire_reach_link, server, "server", 0),
+	FIELD(STR, wire_reach_link, source, "source", 0),
+};
+static const struct record_type wire_reach_link_type = RECORD_TYPE("link", wire_reach_link, reach_link_fields);
+
+static const struct field reach_fields[] = {
+	FIELD(BOOL, wire_reach, is_stopping, "stopping", 0),
+	FIELD_SUB(RECORD_LIST, wire_reach, links, "links", 0, wire_reach_link),
+};
+const struct record_type wire_reach_type = RECORD_TYPE("reach", wire_reach, reach_fields);
+
 void wire_put_record(struct wire_out *o, const struct record_type *t, const void *rec)
 {
 	out_reset(o);

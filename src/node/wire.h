@@ -8,7 +8,6 @@
 #ifndef NODE_WIRE_H
 #define NODE_WIRE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -17,7 +16,6 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "codec/field.h"
-#include "model/commands.h"
 #include "net/peers.h"
 #include "raft/raft.h"
 
@@ -32,14 +30,8 @@ enum wire_frame {
 	WIRE_CLOCK = 16, /* compares wall clocks; see clock.c */
 	WIRE_DIGESTS = 17,
 	WIRE_HEALTH = 18, /* see gossip.h */
+	WIRE_REACH = 19,  /* see reach.h */
 };
-
-/* Does a server with these entry types in its hello skip trailing fields? 0.1.0 accepts only the exact frames 1 to 7.
- */
-static inline bool wire_is_extensible(uint32_t entry_types)
-{
-	return entry_types >= CMD_MIGRATE;
-}
 
 #define WIRE_ENTRIES_MAX (1u << 18) /* of one message: bounds what a small hostile body can make us allocate */
 #define WIRE_COPY_MAX 512 /* payloads up to this many bytes are copied beside the header: cheaper than a piece */
@@ -123,7 +115,17 @@ struct wire_digests {
 	struct record_list checkpoints; /* struct fsm_checkpoint */
 };
 
-extern const struct record_type wire_digests_type;
+struct wire_reach_link {
+	node_id server;
+	struct str source; /* the IP address from which it last connected; empty if unknown */
+};
+
+struct wire_reach {
+	bool is_stopping;
+	struct record_list links; /* struct wire_reach_link */
+};
+
+extern const struct record_type wire_digests_type, wire_reach_type;
 extern const struct record_type wire_probe_type, wire_probe_reply_type, wire_register_type, wire_register_reply_type;
 extern const struct record_type wire_join_type, wire_join_reply_type;
 

@@ -12,12 +12,11 @@ typedef bool svc_move_filter(struct svc_task *t, struct store_txn *txn, const st
 /* False for a new replica that the partition may depend on. Its abort would change nothing. */
 svc_move_filter svc_move_is_abortable;
 
-/* For `check`: add the aborts of up to SVC_MOVES_PER_ENTRY moves to the entry, and list those moves in `aborted`.
- * While a server cannot apply CMD_MOVE_CANCEL, the moves of replicas are skipped. */
+/* For `check`: add the aborts of up to SVC_MOVES_PER_ENTRY moves to the entry, and list those moves in `aborted`. */
 enum svc_verdict svc_aborts_add(struct svc_task *t, struct store_txn *txn, svc_move_filter *filter,
                                 struct fsm_moves *aborted, struct svc_answer *a, int *rc);
-/* Abort the move of an unreplicated partition, with a command that every release applies. */
-enum svc_verdict svc_aborts_add_owner_move(struct svc_task *t, struct store_txn *txn, const struct fsm_move *m,
-                                           struct svc_answer *a, int *rc);
+
+/* Add the prediction "aborts" for these moves, unless there are none. */
+void svc_aborts_predict(struct svc_task *t, struct store_txn *txn, const struct fsm_moves *aborted);
 
 #endif /* SERVICE_ABORTS_H */

@@ -2,14 +2,16 @@
  * request may be at all.
  *
  * The last is asked of whatever a check found nothing against, where an admission policy is in force; its refusal
- * counts only on a state at or above the confirmed one, as any other. The root user is never asked, so that a policy
- * that refuses everything can be taken back; nor are pushes and pauses themselves. */
+ * counts only on a state at or above the confirmed one, as any other. It binds every user. Pushes and pauses are
+ * exempt, so that a policy that refuses everything can be taken back. */
 #include <inttypes.h>
 #include <string.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
 #include "fsm/changes/changes.h"
+#include "fsm/members/pools.h"
+#include "service/members/members.h"
 #include "service/write.h"
 
 static struct {
@@ -81,6 +83,31 @@ static bool needs_call(const struct svc_write *w, const struct svc_policy_call *
 	       (call->question->result == SVC_POLICY_NO && w->is_confirmed && call->question->index < w->confirmed);
 }
 
+static enum svc_verdict check_driver(struct svc_task *t, struct store_txn *txn, struct str topic, struct str member,
+                                     struct svc_answer *a, int *rc)
+{
+	const struct fsm_members *members;
+	enum fsm_driver driver;
+	struct err e;
+
+	*rc = fsm_reader_members(&t->svc->reader, &members, &e);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	const struct fsm_member *m = fsm_members_find(members, member);
+
+	if (!m || !members->has_redis_agents)
+		return SVC_VERDICT_OK;
+	*rc = fsm_get_topic_driver(txn, members, topic, &t->arena, &driver);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	const char *reason = fsm_driver_refusal(m, topic, driver, &t->arena);
+
+	if (!reason)
+		return SVC_VERDICT_OK;
+	svc_fail_write(a, 409, "not_allowed", "none", fsm_reader_index(&t->svc->reader), "%s", reason);
+	return SVC_VERDICT_REFUSED;
+}
+
 enum svc_verdict svc_policy_check_allowed(struct svc_task *t, struct store_txn *txn, struct str topic,
                                           int64_t partition, struct str member, struct svc_answer *a, int *rc)
 {
@@ -88,6 +115,7 @@ enum svc_verdict svc_policy_check_allowed(struct svc_task *t, struct store_txn *
 	struct svc_policy_question *q = call->question;
 	uint64_t pushed;
 
+	RETURN_UNLESS_OK(check_driver(t, txn, topic, member, a, rc));
 	*rc = fsm_get_policy_number(txn, POLICY_PLACEMENT, &pushed);
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
@@ -191,6 +219,26 @@ static enum svc_verdict ask_admission(struct svc_task *t, const char *word)
 	return svc_policy_call_defer(t, &t->write->admission);
 }
 
+/* A source that has frozen its partition must be able to abort the move, or the partition would stay frozen.
+ * Nor may a policy keep a broker from restarting. But a drain passes admission whoever starts it. */
+static bool is_broker_protocol(const struct svc_task *t)
+{
+	const struct svc_request *rq = &t->rq;
+
+	if (rq->op == SVC_MEMBER_DECOMMISSION)
+		return false;
+	if (t->write->kind->is_restart)
+		return t->write->kind->is_restart(t);
+	return (svc_ops[rq->op].flags & OP_SESSION) && rq->session.len > 0;
+}
+
+static const char *override_advice(const struct svc_task *t)
+{
+	if (!t->write->rights->is_admin || t->rq.principal.anonymous)
+		return "";
+	return "; to override the admission policy, run `veena control pause admission REASON --for-s 5m` first";
+}
+
 enum svc_verdict svc_policy_admit(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct svc *s = t->svc;
@@ -198,7 +246,7 @@ enum svc_verdict svc_policy_admit(struct svc_task *t, struct store_txn *txn, str
 	const struct svc_policy_question *q = w->admission.question;
 	const char *word = svc_ops[t->rq.op].admission;
 
-	if (!word || (w->rights->user.root && !t->rq.principal.anonymous))
+	if (!word || is_broker_protocol(t))
 		return SVC_VERDICT_OK;
 	if (s->admission.policies != fsm_domain_version(s->shared->fsm, FSM_DOMAIN_POLICIES) + 1 ||
 	    s->admission.control != fsm_domain_version(s->shared->fsm, FSM_DOMAIN_CONTROL) + 1) {
@@ -213,12 +261,13 @@ enum svc_verdict svc_policy_admit(struct svc_task *t, struct store_txn *txn, str
 	if (q->result == SVC_POLICY_YES)
 		return SVC_VERDICT_OK;
 	if (q->result == SVC_POLICY_NO) {
-		svc_fail_write(a, 403, "refused_by_policy", "none", fsm_reader_index(&s->reader), "%s",
-		               q->reason[0] ? q->reason : "rejected by the admission policy, which gave no reason");
+		svc_fail_write(a, 403, "refused_by_policy", "none", fsm_reader_index(&s->reader), "%s%s",
+		               q->reason[0] ? q->reason : "rejected by the admission policy, which gave no reason",
+		               override_advice(t));
 		return SVC_VERDICT_REFUSED;
 	}
 	svc_fail_write(a, 503, "policy_failed", "none", 0,
-	               "request rejected because the admission policy failed: %.300s; as the root user, push a fix or "
+	               "request rejected because the admission policy failed: %.300s; as an admin, push a fix or "
 	               "pause admission",
 	               q->reason);
 	return SVC_VERDICT_FAILED;

@@ -17,7 +17,7 @@ static uint64_t hash(const uint8_t *p, size_t len)
 
 static void put_tag(char out[SVC_ETAG_SIZE], uint64_t r, uint64_t t)
 {
-	_Static_assert(SVC_ETAG_SIZE >= 4 + 2 * HALF, "quotes, digits, a dash, NUL");
+	static_assert(SVC_ETAG_SIZE >= 4 + 2 * HALF, "quotes, digits, a dash, NUL");
 	out[0] = '"';
 	hex64(out + 1, r);
 	out[1 + HALF] = '-';

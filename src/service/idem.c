@@ -161,12 +161,11 @@ static void set_number(struct buf *body, const char *field, uint64_t value)
 static void adjust_registration(struct svc_task *t, const struct fsm_idem *kept, struct buf *body)
 {
 	set_number(body, "lease_ms", 0); /* The broker would count the lease from its retry. */
-	if (kept->body.len && memchr(kept->body.p, ENTRY_INDEX_MARK, kept->body.len) &&
-	    svc_write_entry_enabled(t, CMD_MEMBER_STEP))
+	if (kept->body.len && memchr(kept->body.p, ENTRY_INDEX_MARK, kept->body.len))
 		set_number(body, "index", fsm_reader_index(&t->svc->reader));
 }
 
-/* In format 3, a stored body may start with the response's ETag, in its quotes. A JSON body never starts with a quote.
+/* A stored body may start with the response's ETag, in its quotes. A JSON body never starts with a quote.
  */
 static struct str take_etag(struct str stored, struct svc_answer *a)
 {
@@ -286,10 +285,9 @@ static bool propose_response(struct svc_task *t, unsigned type, struct svc_answe
                              void (*resume)(struct svc_task *t, enum svc_wake why))
 {
 	const struct entry_header h = { .actor = svc_actor(&t->rq.principal), .origin = str_of(t->rq.origin) };
-	const bool has_etag = a->etag[0] && svc_write_entry_enabled(t, CMD_IDEM_AMEND);
 	struct buf stored = { 0 };
 
-	buf_puts(&stored, has_etag ? a->etag : "");
+	buf_puts(&stored, a->etag);
 	buf_put(&stored, a->body.data, a->body.len);
 	const struct cmd_idem_response c = { h.actor,
 		                             t->rq.idem_key,
@@ -298,7 +296,7 @@ static bool propose_response(struct svc_task *t, unsigned type, struct svc_answe
 		                             { (const char *)stored.data, stored.len } };
 	struct node_proposal p = { .reply = svc_task_reply_to(t),
 		                   .term = t->write->term,
-		                   .max_type = has_etag ? CMD_IDEM_AMEND : type,
+		                   .max_type = type,
 		                   .urgent = type == CMD_IDEM_AMEND && t->write->kind->urgent };
 	struct entry_builder b;
 
@@ -374,8 +372,7 @@ static bool is_as_planned(struct svc_task *t, const struct svc_answer *a)
 
 bool svc_idem_amend(struct svc_task *t, struct svc_answer *a)
 {
-	if (!t->write->idem_applied || a->replayed || a->status >= 300 || is_as_planned(t, a) ||
-	    !svc_write_entry_enabled(t, CMD_IDEM_AMEND))
+	if (!t->write->idem_applied || a->replayed || a->status >= 300 || is_as_planned(t, a))
 		return false;
 	if (!propose_response(t, CMD_IDEM_AMEND, a, on_amended)) {
 		struct svc_answer failure = take_response(t, false);

@@ -11,7 +11,6 @@
 #define SERVICE_NAME_LOCKS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

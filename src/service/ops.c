@@ -57,8 +57,8 @@ PARAM(search, "search", "Match topic names that contain this, ignoring case", TE
 PARAM(topic_detail, "detail", "Count each topic's unhealthy and moving partitions", FLAG(detail));
 PARAM(copying, "copying", "Match partitions that are gaining a replica", FLAG(copying));
 PARAM(group_by, "group_by", "Also sum the members by the value of this tag", TEXT(tag_key));
-PARAM(max_intents, "max_intents", "List at most this many intents of each decision", NUMBER(max_intents), .min = 1,
-      .max = INT32_MAX, .error = "max_intents must be a positive integer");
+PARAM(max_intents, "max_intents", "List at most this many matching intents of each decision", NUMBER(max_intents),
+      .min = 1, .max = INT32_MAX, .error = "max_intents must be a positive integer");
 PARAM(owner, "owner", "Match this owner", TEXT(owner));
 PARAM(target, "target", "Match this move target", TEXT(target));
 PARAM(replica, "replica", "Match partitions with a replica on this member", TEXT(replica));

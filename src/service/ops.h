@@ -57,11 +57,10 @@ enum svc_op_flag {
 	OP_SESSION = 1 << 9,  /* reads X-Veena-Session */
 	OP_LUA = 1 << 10,     /* the body may be text/x-lua */
 	OP_PRIVATE = 1 << 11, /* caches must not store the response */
-	OP_FORMAT = 1 << 12,  /* the response depends on X-Veena-Format */
 	/* A long read that cannot be paged. Until its handler sets a status, it is called again with the same answer
 	 * and a new transaction, and other requests run in between. */
-	OP_STEPS = 1 << 13,
-	OP_MEMBER_READ = 1 << 14, /* a read of one record, which has a member's rank if it carries a session */
+	OP_STEPS = 1 << 12,
+	OP_MEMBER_READ = 1 << 13, /* a read of one record, which has a member's rank if it carries a session */
 };
 
 enum svc_param_type { SVC_PARAM_TEXT, SVC_PARAM_NUMBER, SVC_PARAM_FLAG, SVC_PARAM_PAIR };

@@ -70,11 +70,11 @@ void svc_read_answer(struct svc *s, const struct svc_request *rq, struct svc_ans
 	arena_reset(&s->arena);
 	int rc = may_read(s, txn, rq, &may, a);
 
-	const bool verified = fsm_reader_verify(&s->reader, op->flags & OP_CONFIRM);
-
+	/* The routes that describe the server return no record, and must still report that damage has stopped it. */
+	fsm_reader_verify(&s->reader, !(op->flags & OP_UNJOINED));
 	if (rc == 0 && may)
 		rc = op->read(s, txn, rq, a);
-	fsm_reader_verify(&s->reader, verified);
+	fsm_reader_verify(&s->reader, true);
 
 	if (rc != 0) {
 		log_error("svc.read", "op=%s code=%s error=\"%s\"", op->name, err_name(rc), store_txn_error(txn)->msg);

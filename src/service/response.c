@@ -74,8 +74,8 @@ void svc_fail_write(struct svc_answer *a, int status, const char *code, const ch
 
 void svc_fail_open(struct svc_answer *a, struct json_writer *w)
 {
-	a->body.len -= 2; /* the brace and the newline of put_error */
-	*w = (struct json_writer){ .out = &a->body, .comma = true };
+	a->body.len -= strlen("}\n");
+	*w = (struct json_writer){ .out = &a->body, .comma = a->body.len > strlen("{") };
 }
 
 void svc_fail_close(struct svc_answer *a, struct json_writer *w)
@@ -265,6 +265,7 @@ static const struct refusal_row {
 	{ FSM_IS_WORKER, 409, "member_is_worker",
 	  "this is for brokers, not for a worker, which stores nothing and is forgotten when it stops" },
 	{ FSM_NOT_SERVED, 409, "target_not_placeable", "%s is not a worker of this topic; choose another target" },
+	{ FSM_STOPPED, 409, "topic_stopped", "the topic is stopped; start it with `veena topics start`" },
 	{ FSM_WORKER_LIMIT, 409, "worker_limit", "the cluster already has the maximum of 8192 members" },
 	{ FSM_USER_NOT_FOUND, 404, "user_not_found", "user not found" },
 	{ FSM_TOKEN_NOT_FOUND, 404, "token_not_found", "token not found" },

@@ -84,6 +84,7 @@ struct svc *svc_new(struct svc_shared *sh, size_t slots, struct wake *wake)
 	s->completions = queue_new(slots, sizeof(struct node_completion), wake);
 	s->asked = queue_new(slots, sizeof(struct node_completion), wake);
 	fsm_reader_init(&s->reader, sh->fsm);
+	fsm_reader_verify(&s->reader, true);
 	svc_member_waits_init(&s->member_waits, sh->fsm);
 	if (sh->auth)
 		s->known = auth_known_new(sh->auth);

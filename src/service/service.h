@@ -18,7 +18,6 @@
 #ifndef SERVICE_SERVICE_H
 #define SERVICE_SERVICE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -66,7 +65,6 @@ struct svc_request {
 	bool in_clear;                  /* others on the network may have read the request on its way to this cluster */
 	char origin[RAFT_NAME_MAX + 1]; /* server the client spoke to */
 	struct str body;                /* as received */
-	uint32_t client_format;         /* an enum fsm_format, from X-Veena-Format; see view_format.h */
 
 	/* The remaining members are reset for each request on a connection. */
 	enum svc_op op;
@@ -224,6 +222,8 @@ void svc_session_keep(struct svc_session *session, struct str header, const stru
 
 /* Returns true, with the refusal in `a`, while this server must not serve a restored state; see node/boot/rival.c. */
 bool svc_refuse_second_cluster(struct svc *s, struct svc_answer *a);
+/* Likewise on a server that knows of its removal, whose state and users no longer change. */
+bool svc_refuse_removed(struct svc *s, struct svc_answer *a);
 
 void svc_run(struct svc *s, const struct svc_request *rq, svc_done done, void *arg);
 

@@ -8,7 +8,6 @@
 #define SERVICE_TASK_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -115,18 +114,31 @@ struct svc_task {
 	void *arg;
 	uint64_t since_ns; /* of the stage being measured */
 	struct arena arena;
-	struct svc_write *write;      /* writes: in the arena */
-	void *data;                   /* the operation's own state, usually in the arena */
-	svc_task_fn *cleanup;         /* optional; runs once when the task ends or the service is freed */
-	struct str target;            /* for the audit log, when the body and not the path names the resource */
-	struct str change;            /* for the audit log: the description of the last proposal */
-	struct str waiting_broker;    /* see svc_note_arrival */
-	struct svc_warning *warnings; /* see svc_write_warn; a write keeps those of its last check */
-	struct svc_task *login_next;  /* auth.c's own */
+	struct svc_write *write;            /* writes: in the arena */
+	void *data;                         /* the operation's own state, usually in the arena */
+	svc_task_fn *cleanup;               /* optional; runs once when the task ends or the service is freed */
+	struct str target;                  /* for the audit log, when the body and not the path names the resource */
+	struct str change;                  /* for the audit log: the description of the last proposal */
+	struct str waiting_broker;          /* see svc_note_arrival */
+	struct svc_warning *warnings;       /* see svc_write_warn; a write keeps those of its last check */
+	struct svc_prediction *predictions; /* likewise, of svc_write_predict */
+	struct svc_task *login_next;        /* auth.c's own */
 };
 
 struct svc_task_queue {
 	struct svc_task *first, *last;
+};
+
+/* What status/weak_topics.c has found, and in which state. */
+struct svc_weak_topics {
+	struct svc_weak_group {
+		uint64_t count;
+		char example[TOPIC_STORED_NAME_MAX + 1];
+		int64_t replicas; /* that the example has, or could have */
+	} low_minimum, single_copy;
+	bool is_current;
+	raft_index version; /* of the topics */
+	uint64_t brokers;   /* a hash of their pools */
 };
 
 struct svc {
@@ -149,6 +161,7 @@ struct svc {
 	struct svc_task *expecting;
 	uint64_t expecting_due_ms;
 	struct svc_member_waits member_waits;
+	struct svc_weak_topics weak_topics;
 	struct {
 		bool enabled;
 		uint64_t turn_ends_ns; /* 0 until the turn's first request */

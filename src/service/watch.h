@@ -31,7 +31,6 @@ struct svc_watch {
 	/* A broker connects to the members that it sees, and may send them a password, so it sees no worker and no
 	 * shard. Their deletions pass, because the broker may have got the records from an older server. */
 	bool is_of_broker;
-	uint32_t command_format; /* the client_format of a `veena` command; 0 for any other client */
 	uint16_t prefix_len, member_len;
 	char prefix[FSM_CHANGE_KEY_MAX + 1]; /* of keys */
 	char member[RAFT_NAME_MAX + 1];      /* of assignments; "" = all */

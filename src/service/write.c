@@ -42,6 +42,7 @@ static bool has_room(struct svc_task *t);
 
 void svc_write_answer(struct svc_task *t, struct svc_answer *a)
 {
+	svc_write_put_predictions(t, a);
 	svc_write_put_warnings(t, a);
 	if (svc_idem_must_store(t, a)) {
 		if (has_room(t))
@@ -176,6 +177,8 @@ static bool is_denied(const struct svc_answer *a)
 
 static void answer_refused(struct svc_task *t, struct svc_answer *a)
 {
+	if (a->status >= 400)
+		t->predictions = NULL;
 	if (t->rq.dry_run && a->status >= 400 && !is_denied(a))
 		svc_dry_run_refused(a, &t->arena);
 	svc_write_answer(t, a);
@@ -250,6 +253,7 @@ static void clear_plan(struct svc_task *t)
 	w->topic = NULL;
 	w->share_ms = w->partitions = 0;
 	t->warnings = NULL;
+	t->predictions = NULL;
 }
 
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
@@ -306,10 +310,9 @@ void svc_write_check(struct svc_task *t)
 		return;
 	}
 	clear_plan(t);
-	const bool verified = fsm_reader_verify(&t->svc->reader, true);
 	const enum svc_verdict verdict = check(t, txn, &a, &rc);
 
-	fsm_reader_verify(&t->svc->reader, verified);
+	fsm_reader_verify(&t->svc->reader, true); /* The check of a load report turns it off. */
 	switch (verdict) {
 	case SVC_VERDICT_OK: write_go_on(t); return;
 	case SVC_VERDICT_DEFERRED:

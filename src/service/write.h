@@ -67,6 +67,8 @@ struct svc_write_kind {
 	svc_task_fn *applied;                  /* runs in place of `answer` and may wait; ends with svc_write_answer */
 	void (*ended)(struct svc_task *t, const struct svc_answer *a); /* sees every response */
 	svc_task_fn *cleanup;                                          /* frees what t->data holds outside the arena */
+	/* Optional: is this parsed request only a member's restart, which admission does not see? */
+	bool (*is_restart)(const struct svc_task *t);
 };
 
 /* One request to the policy worker. */
@@ -152,12 +154,16 @@ enum svc_verdict svc_write_check_match(struct svc_task *t, const char *what, uin
 bool svc_write_entry_enabled(struct svc_task *t, unsigned type);
 enum svc_verdict svc_write_require_entry(struct svc_task *t, unsigned type, struct svc_answer *a);
 void svc_write_fail_held_back(struct svc_task *t, unsigned type, struct svc_answer *a);
-/* Record that an operator has asked for the move that the write starts, unless a server cannot store that yet. */
-void svc_write_add_operator_cause(struct svc_task *t, struct str topic, int64_t partition, struct str target);
 /* Announce that the write takes partitions out of service, or takes effect later. The warning is added to the JSON of
  * the response or dry run. It replaces an earlier one with the same static `code`. */
 void svc_write_warn(struct svc_task *t, const char *code, uint64_t partitions, const char *fmt, ...) PRINTF_LIKE(4, 5);
 void svc_write_put_warnings(struct svc_task *t, struct svc_answer *a);
+/* Add a sentence on what the write would do to the response of its dry run. The command and the dashboard show these
+ * and have none of their own. `code` must be static. */
+void svc_write_predict(struct svc_task *t, const char *code, const char *fmt, ...) PRINTF_LIKE(3, 4);
+void svc_write_put_predictions(struct svc_task *t, struct svc_answer *a);
+/* Returns "1 move" or "2 moves", in the arena. */
+const char *svc_count(struct arena *arena, uint64_t count, const char *noun);
 void svc_write_no_content(struct svc_task *t, raft_index index, struct svc_answer *a); /* 204 */
 
 /* ---- policy calls and admission ---- */

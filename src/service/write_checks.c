@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "fsm/partitions/move_causes.h"
 #include "service/auth/auth.h"
 #include "service/legacy_entries.h"
 #include "service/write.h"
@@ -17,11 +16,16 @@ void svc_write_fail_held_back(struct svc_task *t, unsigned type, struct svc_answ
 
 	if (by)
 		node_note_held_back(t->svc->shared->node, type, by, false);
-	svc_fail_write(a, 412, "held_back", "none", 0,
-	               "this write needs entry type %u (%s), but %s (build %s) supports types up to %" PRIu32
-	               "; upgrade that member first, or remove its --max-entry-type",
-	               type, info ? info->name : "unknown", by ? by->id : "a member",
-	               by && by->build[0] ? by->build : "unknown", by ? by->entry_types : 0);
+	if (by && by->awaits_policies)
+		svc_fail_write(a, 412, "held_back", "none", 0,
+		               "this write needs the new format, but the data migrates only once every active policy "
+		               "has loaded; see `veena health`");
+	else
+		svc_fail_write(a, 412, "held_back", "none", 0,
+		               "this write needs entry type %u (%s), but %s (build %s) supports types up to %" PRIu32
+		               "; upgrade that member first, or remove its --max-entry-type",
+		               type, info ? info->name : "unknown", by ? by->id : "a member",
+		               by && by->build[0] ? by->build : "unknown", by ? by->entry_types : 0);
 	svc_fail_add_blocker(a, by ? by->id : NULL);
 }
 
@@ -80,12 +84,6 @@ enum svc_verdict svc_write_add(struct svc_task *t, struct store_txn *txn, unsign
 {
 	RETURN_UNLESS_OK(svc_write_add_dependent(t, type, command, a));
 	return svc_write_validate(t, txn, type, command, a, rc);
-}
-
-void svc_write_add_operator_cause(struct svc_task *t, struct str topic, int64_t partition, struct str target)
-{
-	if (!node_held_back_by(svc_node_status(t->svc, NULL), CMD_MOVE_CAUSE))
-		fsm_add_move_cause(&t->write->entry, topic, partition, target, MOVE_CAUSE_OPERATOR);
 }
 
 static enum svc_verdict add_built(struct svc_task *t, struct store_txn *txn, const struct entry_builder *commands,

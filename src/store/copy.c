@@ -30,6 +30,7 @@ struct store_copy {
 	size_t uncommitted_bytes;
 	uint64_t flushed_bytes;
 	uint64_t txn_id; /* of the source's commit that the copy equals */
+	bool is_compaction;
 
 	/* Compaction only; owned by the apply thread. */
 	struct buf journal; /* the keys written to the source since the last catch-up */
@@ -64,9 +65,22 @@ static int create_file(struct store_copy *c)
 	return rc;
 }
 
+/* LMDB writes many pages at once, but a file that becomes the database must be cached page by page (base/pages.h). */
+static int extend_file(struct store_copy *c)
+{
+	const off_t end = lseek(c->fd, 0, SEEK_END);
+	if (end < 0)
+		return errno;
+	const uint64_t bytes = c->uncommitted_bytes / PAGES_BYTES * PAGES_BYTES;
+	return pages_write_zeros(c->fd, (uint64_t)end, (uint64_t)end + bytes);
+}
+
 static int commit(struct store_copy *c)
 {
-	const int rc = mdb_txn_commit(c->txn);
+	int rc = c->is_compaction ? extend_file(c) : 0;
+	if (rc)
+		return rc;
+	rc = mdb_txn_commit(c->txn);
 	c->txn = NULL;
 	c->uncommitted_bytes = 0;
 	if (rc)
@@ -229,6 +243,7 @@ struct store_copy *store_compact_begin(struct store *s, const char *path)
 {
 	assert(!s->compaction);
 	s->compaction = copy_new(s, path);
+	s->compaction->is_compaction = true;
 	return s->compaction;
 }
 

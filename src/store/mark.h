@@ -22,7 +22,6 @@
 #ifndef STORE_MARK_H
 #define STORE_MARK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

@@ -426,7 +426,8 @@ static bool find_map(struct store *s, unsigned long long *from, unsigned long lo
 	while (maps && !found && fgets(line, sizeof(line), maps)) {
 		unsigned dev_major, dev_minor;
 		unsigned long long inode;
-		/* NOLINTNEXTLINE(cert-err34-c): the kernel wrote the line, no number of it is too large */
+		/* The kernel wrote the line, so none of its numbers is too large. */
+		/* NOLINTNEXTLINE(bugprone-unchecked-string-to-number-conversion) */
 		found = sscanf(line, "%llx-%llx %*s %*s %x:%x %llu", from, to, &dev_major, &dev_minor, &inode) == 5 &&
 		        inode == st.st_ino && dev_major == major(st.st_dev) && dev_minor == minor(st.st_dev);
 	}
@@ -566,6 +567,8 @@ void store_grow_file(struct store *s)
 	mdb_filehandle_t fd;
 	const uint64_t need = atomic_load(&s->file_bytes);
 	const uint64_t ahead = need / 4 < GROW_MAX ? round_up(need / 4) : GROW_MAX;
+	if (!is_file_backed(s) && need < GROW_MAX) /* Most test clusters end before the kernel would write them. */
+		return;
 	if (need + ahead / 2 <= s->length || mdb_env_get_fd(s->env, &fd) != 0 || fstat(fd, &file) != 0)
 		return;
 	write_back_added(s, fd, need);

@@ -1,13 +1,14 @@
 # Benchmarks. They measure the daemon as it is packaged, with link-time optimisation.
 
 BENCH_VEENAD ?= $(B)/lto/veenad
+BENCH_VEENA ?= $(B)/lto/veena
 IDLE_PEER := $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-peers)
 
 BENCH_PROGRAMS := $(patsubst tests/bench/%.c,$(B)/release/bench/%,$(sort $(wildcard tests/bench/*.c)))
-$(BENCH_PROGRAMS): $(B)/release/bench/%: $(B)/release/tests/bench/%.o $(call archives_of,release,control)
+$(BENCH_PROGRAMS): $(B)/release/bench/%: $(B)/release/tests/bench/%.o $(call archives_of,release,trial)
 	@mkdir -p $(@D)
 	$(say) "LD release $@"
-	$(Q)$(call linker,release) -o $@ $< $(call group,$(filter %.a,$^)) -lcmocka $(call libs_of,control)
+	$(Q)$(call linker,release) -o $@ $< $(call group,$(filter %.a,$^)) -lcmocka $(call libs_of,trial)
 
 $(B)/release/bench/fleet: $(filter tests/bench/fleet/%,$(FILES)) | deps-go
 	$(say) "GO $@"
@@ -15,10 +16,6 @@ $(B)/release/bench/fleet: $(filter tests/bench/fleet/%,$(FILES)) | deps-go
 
 # Runs a timed benchmark, and warns if the machine is busy.
 on_idle = sh tests/bench/warn-if-busy env
-
-.PHONY: bench
-bench: all $(BENCH_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/proc.so ## Benchmark reads and durable writes
-	@$(on_idle) $(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/bench.lua
 
 MICRO_PROGRAMS := $(B)/release/bench/micro $(B)/release/bench/controller $(B)/release/bench/plan
 # WRITE=1 makes what is measured the new baseline.
@@ -37,9 +34,12 @@ deps-peers:
 bench-peers: deps-peers all $(BENCH_VEENAD) $(OLD_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/proc.so ## Benchmark against etcd, Redis and nginx (PART='writes reads' BRIEF=1)
 	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/peers.lua
 
-.PHONY: bench-command
-bench-command: all $(OLD_VEENAD) $(B)/release/bench/load $(B)/release/lib/proc.so ## Benchmark the command's start and lists against the last release (PART='start lists')
-	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) BENCH=$(B)/release/bench VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/command.lua
+.PHONY: bench-breadth
+bench-breadth: all $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/api-tables $(B)/release/bench/fleet $(B)/idle-workers
+bench-breadth: $(BENCH_VEENAD) $(BENCH_VEENA) $(dir $(BENCH_VEENA))lib/veena/spec.so ## Benchmark every feature at two sizes, and report what grows too fast (SEED=1 PART='http command' FILTER=log)
+	$(call install_debs,time)
+	@ulimit -n $$(ulimit -Hn); $(on_idle) $(COST_ENV) $(OLD_ENV) VEENAD=$(BENCH_VEENAD) VEENA=$(BENCH_VEENA) \
+		IDLE_WORKERS=$(call quote,$(abspath $(B)/idle-workers)) $(LUA) tests/bench/breadth.lua
 
 .PHONY: bench-fleet
 bench-fleet: all $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark the controller with simulated brokers (SIZES=100x100000 PART=rack)
@@ -60,10 +60,6 @@ bench-repairs: $(B)/release/lib/veena/spec.so ## Benchmark the repairs after two
 .PHONY: bench-balancer
 bench-balancer: $(B)/lto/veena $(OLD_VEENAD) $(B)/release/lib/proc.so ## Compare the balancer with the last release's (PART='plans copies large' SIZES='6 12 30 99' DISKS='equal mixed' SEEDS=4)
 	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) VEENA=$(B)/lto/veena $(LUA) tests/bench/balancer.lua
-
-.PHONY: bench-replay
-bench-replay: $(B)/release/lib/veena/spec.so ## Benchmark the replay of a night with three incidents (HOURS=12 PARTITIONS=10000)
-	@$(call LUA_PATHS,release) $(LUA) tests/bench/replay.lua
 
 .PHONY: bench-reach
 bench-reach: all $(B)/release/lib/proc.so ## Count what heartbeats add to the log, which limits a replay (SECONDS_EACH=60)
@@ -93,11 +89,11 @@ PEERS_DIR := $(B)/controllers
 .PRECIOUS: $(PEERS_DIR)/%/fetched
 $(PEERS_DIR)/%/fetched: tests/bench/controllers/%/pom.xml | deps-controllers
 	$(Q)rm -rf $(@D) && mkdir -p $(@D) && cp $< $(@D)
-	$(Q)cd $(@D) && mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=.
+	$(Q)cd $(@D) && mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory=.
 	$(Q)touch $@
 $(PEERS_DIR)/%/Commands.class: $(PEERS_DIR)/%/fetched $(wildcard tests/bench/controllers/*.java tests/bench/controllers/*/*.java)
 	$(say) "JAVAC $*"
-	$(Q)javac -Xlint:all -Werror -proc:none -cp '$(@D)/*' -d $(@D) tests/bench/controllers/*.java tests/bench/controllers/$*/*.java
+	$(Q)javac --release 25 -Xlint:all -Werror -proc:none -cp '$(@D)/*' -d $(@D) tests/bench/controllers/*.java tests/bench/controllers/$*/*.java
 
 .PHONY: bench-controllers deps-controllers
 deps-controllers:
@@ -111,6 +107,6 @@ bench-controllers: $(PEERS_DIR)/kafka/Commands.class $(PEERS_DIR)/helix/Commands
 bench-kafka-planner: deps-controllers all $(PEERS_DIR)/kafka/Commands.class ## Benchmark the Kafka planner against Kafka's own proposal (SEED=1)
 	@$(on_idle) $(call LUA_PATHS,release) PEERS=$(PEERS_DIR) VEENA=$(B)/veena $(LUA) tests/bench/kafka_planner.lua
 kafka-trial: $(PEERS_DIR)/kafka3/fetched
-kafka-trial: deps-controllers all $(B)/release/lib/proc.so $(PEERS_DIR)/kafka/Commands.class ## Try the Kafka planner and its guide on a real Kafka (PART='script zookeeper untidy untidy-zookeeper guide' CAPTURE=dir)
+kafka-trial: deps-controllers all $(B)/release/lib/proc.so $(PEERS_DIR)/kafka/Commands.class ## Try the Kafka planner and its guide on a real Kafka (PART='script zookeeper untidy untidy-zookeeper leaders guide' CAPTURE=dir)
 	@$(call LUA_PATHS,release) PEERS=$(PEERS_DIR) VEENA=$(B)/veena _JAVA_OPTIONS=-XX:TieredStopAtLevel=1 \
 		$(LUA) tests/bench/kafka_trial.lua

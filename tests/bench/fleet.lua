@@ -15,13 +15,12 @@ local function option(name, default)
 	return list
 end
 
-local ORDER = "create list quiet restart moves shutdown rack readers controller idle delete"
+local ORDER = "create restart moves shutdown rack readers controller idle delete"
 local PARTS, BUILDS = option("PART", ORDER), option("BUILDS", "old new etcd")
 local SERVERS = tonumber(option("SERVERS", "3")[1])
-local ROUNDS, QUIET_S = tonumber(option("ROUNDS", "3")[1]), tonumber(option("QUIET_S", "120")[1])
+local ROUNDS = tonumber(option("ROUNDS", "3")[1])
 local ETCD_BATCH = 128 -- etcd's default limit per transaction
 local CREATE_COST = "create, leader CPU us per partition"
-local WRITEBACK_S = 30
 local SAMPLE_S = 30    -- CPU time after which a slow rebalance is judged by what it has done
 local now = tasks.now
 
@@ -104,27 +103,6 @@ function parts.create(f)
 	f.record("anonymous memory after create, MiB", anonymous_mib(f.leader))
 	tasks.sleep(10) -- for the load reports of the new partitions
 	f:settle(60)
-end
-
-function parts.list(f)
-	f:time("full list", function()
-		local token
-		repeat
-			local page = f:call("GET", "/v1/assignments?limit=1000" .. (token and "&page_token=" .. token or ""))
-			token = page:match('"next_page_token":"([^"]+)"', -600)
-		until not token
-	end)
-end
-
--- An idle server compacts by itself, but only after minutes. It syncs its database every WRITEBACK_S, so this measures
--- whole periods. It skips the first one, in which the compaction has left all pages clean.
-function parts.quiet(f)
-	f:call("POST", "/v1/cluster/compact")
-	tasks.sleep(WRITEBACK_S)
-	local bytes, cpu, began = steps.written_bytes { f.leader }, f:leader_cpu_s(), now()
-	tasks.sleep(math.ceil(QUIET_S / WRITEBACK_S) * WRITEBACK_S)
-	f.record("idle fleet, GB written a day", (steps.written_bytes { f.leader } - bytes) / (now() - began) * 86400 / 1e9)
-	f.record("idle fleet, % of a core", (f:leader_cpu_s() - cpu) / (now() - began) * 100)
 end
 
 -- Timed from when the broker is in sync again, so that only the rebalance is measured.

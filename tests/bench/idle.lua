@@ -7,24 +7,50 @@ local steps = require "bench.steps"
 
 local BUILDS = os.getenv("BUILDS") or "old new etcd"
 local ROUNDS = tonumber(os.getenv("ROUNDS")) or 1
-local QUIET_S = tonumber(os.getenv("QUIET_S")) or 60 -- The database is written back every 30 s.
+local QUIET_S = tonumber(os.getenv("QUIET_S")) or 120 -- The database is written back every 30 s.
+local CHANGE_S = 120
 local SERVERS = 3
 local LEASE_S = 9
 
 local idle = {}
 
-local function measure_servers(servers, record)
-	local cpu_s, bytes = steps.cpu_s(servers), steps.written_bytes(servers)
-	harness.proc.sleep_ms(QUIET_S * 1000)
-	record("idle, % of a core for all three servers", (steps.cpu_s(servers) - cpu_s) / QUIET_S * 100)
-	record("idle, GB written a day by each server",
-		(steps.written_bytes(servers) - bytes) / #servers / QUIET_S * 86400 / 1e9)
+-- Returns what the device of `dir` has received from all processes, with the file system's journal. It is nil for a
+-- file system without a device of its own.
+local function read_device_bytes(dir)
+	local stat <close> = assert(io.popen(("cat /sys/dev/block/$(stat -c %%Hd:%%Ld '%s')/stat 2>/dev/null"):format(dir)))
+	local sectors = stat:read("a"):match(("%s*%d+"):rep(6) .. "%s+(%d+)")
+	return sectors and 512 * sectors
 end
 
-function idle.measure(c, record)
+local function measure_servers(c, servers, wait, record)
+	local function per_day(bytes) return bytes / #servers / QUIET_S * 86400 / 1e9 end
+	assert(os.execute(("sync -f '%s'"):format(c.dir)))
+	local cpu_s, bytes, device_bytes = steps.cpu_s(servers), steps.written_bytes(servers), read_device_bytes(c.dir)
+	wait(QUIET_S)
+	record("idle, % of a core for all three servers", (steps.cpu_s(servers) - cpu_s) / QUIET_S * 100)
+	record("idle, GB a day that each server dirties", per_day(steps.written_bytes(servers) - bytes))
+	if device_bytes then
+		record("idle, GB a day that the disk gets for each server", per_day(read_device_bytes(c.dir) - device_bytes))
+	end
+end
+
+local function sleep(seconds)
+	harness.proc.sleep_ms(seconds * 1000)
+end
+
+-- Measures a cluster in which only the labels of `topic` change, every two minutes. The first two minutes do not count,
+-- because the servers are still writing what the earlier steps have left.
+function idle.measure(c, topic, record)
 	local function read_index() return c.nodes[1]:get("/v1/status").json.applied_index end
+	local function wait(seconds)
+		for begun_s = 0, seconds - 1, CHANGE_S do
+			c:leader():patch("/v1/topics/" .. topic, { labels = { index = tostring(read_index()) } }, 200)
+			sleep(math.min(CHANGE_S, seconds - begun_s))
+		end
+	end
+	wait(CHANGE_S)
 	local first = read_index()
-	measure_servers(c.nodes, record)
+	measure_servers(c, c.nodes, wait, record)
 	record("idle, log entries a second", (read_index() - first) / QUIET_S)
 end
 
@@ -53,8 +79,8 @@ local function measure_etcd(c, count, interval_s, record)
 	for id, node in ipairs(nodes) do
 		renew_lease(c, node, id, (count + SERVERS - id) // SERVERS, interval_s)
 	end
-	harness.proc.sleep_ms(LEASE_S * 1000)
-	measure_servers(nodes, record)
+	sleep(LEASE_S)
+	measure_servers(c, nodes, sleep, record)
 	assert(#call_etcd(leader, "leases", "{}").leases == count, "etcd has not renewed a lease")
 end
 

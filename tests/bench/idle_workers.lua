@@ -1,4 +1,4 @@
--- What workers cost the servers while they join, idle and are replaced, and how long a pause of the servers they
+-- What workers cost the servers while they join, are replaced and then idle, and how long a pause of the servers they
 -- survive, beside the previous release and etcd.
 
 local harness = require "cluster.harness"
@@ -45,17 +45,17 @@ local function start_workers(c, count, out)
 	local token = leader:post("/v1/tokens", { username = "admin" }, 201).json.token
 	leader:patch("/v1/settings", { max_partitions = 4096 }, 200)
 	leader:post("/v1/topics", { name = "jobs", stateless = true, partitions = count }, 201)
-	return c:spawn { os.getenv("IDLE_WORKERS"), table.concat(urls, ","), token, tostring(count), out = out }
+	return c:spawn { os.getenv("IDLE_WORKERS"), table.concat(urls, ","), token, tostring(count), "jobs", "w",
+		out = out }
 end
 
 local function measure(c, count, record)
 	local out = c.dir .. "/workers.out"
 	local pid = start_workers(c, count, out)
 	time_until(c, out, count, "joined", record)
-	proc.sleep_ms(LEASE_MS)
-	idle.measure(c, record)
 	proc.kill(pid, proc.SIGHUP)
 	time_until(c, out, count, "been replaced", record)
+	idle.measure(c, "jobs", record)
 	-- After a longer pause all workers reconnect, and a thousand in one process then use up the machine's CPU.
 	local pauses = PAUSES or count > 100 and "2.5" or "4 4.5"
 	for pause_s in pauses:gmatch("%S+") do

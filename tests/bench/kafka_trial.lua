@@ -1,6 +1,6 @@
 -- Try the Kafka planner on a real Kafka: its predictions of failures, the guide under load, and run.sh.
--- PART=guide, script, zookeeper, untidy or untidy-zookeeper runs only that part, each of which has its own Kafka. The
--- part zookeeper is the script's part on Kafka 3 with ZooKeeper.
+-- PART=guide, script, zookeeper, untidy, untidy-zookeeper or leaders runs only that part, each of which has its own
+-- Kafka. The part zookeeper is the script's part on Kafka 3 with ZooKeeper.
 -- With CAPTURE=DIR, Kafka's outputs are kept as the fixtures of tests/cluster/specs/simulate/kafka_plans_spec.lua.
 
 local harness = require "cluster.harness"
@@ -430,6 +430,31 @@ local function try_untidy_plans()
 	check_untidy_layout("22222222")
 end
 
+-- KRaft refuses a request with over 10,000 changes. Only broker 1 is real, and it holds no replica.
+local function try_many_leaders()
+	start_kafka(1, function() return kafka.start_small(c, { "a" }, peer) end)
+	cluster.simulate(2, 3, 4)
+	-- A client would otherwise notice that broker 1 responds in place of the others.
+	execute("echo metadata.cluster.check.enable=false >client && export COMMAND_CONFIG=client")
+	local assignment = ("2:3:4"):rep(2600, ",")
+	for number = 1, 7 do
+		topics(("--command-config client --create --topic t%d --replica-assignment %s"):format(number, assignment))
+	end
+	topics("--command-config client --describe >topics.txt")
+	execute("printf '2 a\\n3 b\\n4 c' >brokers.txt")
+	local report = json.decode(execute("veena simulate --from topics.txt --members brokers.txt --goal leaders " ..
+		"--batches leaders --json 2>/dev/null"))
+	assert(report.leader_changes >= 12000, report.leader_changes .. " leader changes")
+	assert(run_script("leaders"))
+	local led = 0
+	for leader, first in topics("--command-config client --describe"):gmatch("Leader: (%d+)\tReplicas: (%d+)") do
+		assert(leader == first, "a preferred leader was not elected")
+		led = led + (leader ~= "2" and 1 or 0)
+	end
+	assert(led == report.leader_changes, ("%d leaders have changed instead of %d"):format(led, report.leader_changes))
+	print(("ok  %d leaders have changed, in %d batches"):format(led, #report.batches))
+end
+
 local function try_guide()
 	start_kafka(6, function() return kafka.start_real(c, RACKS, 6) end)
 	local records = 1000
@@ -467,9 +492,9 @@ end
 
 io.stdout:setvbuf("line")
 local PARTS = { script = try_script, zookeeper = try_script, guide = try_guide, untidy = try_untidy_plans,
-	["untidy-zookeeper"] = try_untidy_plans }
+	["untidy-zookeeper"] = try_untidy_plans, leaders = try_many_leaders }
 local PART = os.getenv("PART") or ""
-for name in (PART ~= "" and PART or "script zookeeper untidy untidy-zookeeper guide"):gmatch("%S+") do
+for name in (PART ~= "" and PART or "script zookeeper untidy untidy-zookeeper leaders guide"):gmatch("%S+") do
 	local part = assert(PARTS[name], "no such part: " .. name)
 	peer = name:find("zookeeper") and "kafka3" or "kafka"
 	c = harness.new { dir = PEERS, nodes = 1 }

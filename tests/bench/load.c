@@ -11,21 +11,54 @@
  * still" as one line of numbers; the last is `-` without the right to real-time priority. Any answer but a 2xx, and ten
  * seconds without an answer, end it with status 1 and a sentence.
  */
+#include <arpa/inet.h>
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/epoll.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
+#include "base/buf.h"
+#include "base/bytes.h"
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "tests/bench/bare.h"
 
 #define CONNS_MAX 256
+#define LIFETIME_S 600
 #define SILENCE_MS 10000
 #define LOOK_NS UINT64_C(1000000)  /* from one look at the clock to the next */
 #define STALL_NS UINT64_C(2000000) /* so much later: the machine stood still */
+
+[[noreturn]] static void die(const char *what)
+{
+	perror(what);
+	exit(1);
+}
+
+static struct sockaddr_in loopback_at(const char *port)
+{
+	struct sockaddr_in a = { .sin_family = AF_INET };
+
+	a.sin_port = htons((uint16_t)strtoul(port, NULL, 10));
+	a.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+	return a;
+}
+
+static void set_no_delay(int fd)
+{
+	const int on = 1;
+
+	if (setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on)) != 0)
+		die("TCP_NODELAY");
+}
 
 struct conn {
 	int fd;
@@ -113,7 +146,7 @@ static void begin_request(struct load *l, struct conn *c)
 	c->sent_ns = clock_mono_ns();
 	l->waiting++;
 	if (write(c->fd, c->out.data, c->out.len) != (ssize_t)c->out.len)
-		bare_die("write");
+		die("write");
 }
 
 /* The length of the answer at the front, 0 while it is not complete. */
@@ -171,7 +204,7 @@ static void on_readable(struct load *l, struct conn *c)
 
 static void open_conns(struct load *l, const char *port)
 {
-	const struct sockaddr_in a = bare_addr(port);
+	const struct sockaddr_in a = loopback_at(port);
 
 	l->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
 	for (unsigned i = 0; i < l->conn_count; i++) {
@@ -180,10 +213,10 @@ static void open_conns(struct load *l, const char *port)
 
 		c->fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 		if (c->fd < 0 || connect(c->fd, (const struct sockaddr *)&a, sizeof(a)) != 0)
-			bare_die("connect");
-		bare_no_delay(c->fd);
+			die("connect");
+		set_no_delay(c->fd);
 		if (epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, c->fd, &ev) != 0)
-			bare_die("epoll_ctl");
+			die("epoll_ctl");
 	}
 }
 
@@ -272,7 +305,7 @@ int main(int argc, char **argv)
 		fprintf(stderr, "usage: load PORT CONNECTIONS seconds|count N NAMES METHOD TARGET [BODY]\n");
 		return 2;
 	}
-	alarm(BARE_LIFETIME_S);
+	alarm(LIFETIME_S);
 	l->conn_count = (unsigned)strtoul(argv[2], &end, 10);
 	rate = *end == '@' ? strtoull(end + 1, NULL, 10) : 0;
 	l->pace_ns = rate > 0 ? 1000000000 / rate : 0;
@@ -288,7 +321,7 @@ int main(int argc, char **argv)
 	rand_seed(&l->dice, clock_mono_ns());
 	open_conns(l, argv[1]);
 	if (pthread_create(&watch, NULL, watch_stalls, l) != 0) /* ends with the process */
-		bare_die("pthread_create");
+		die("pthread_create");
 
 	begun_ns = clock_mono_ns();
 	l->goal = strtoull(argv[4], NULL, 10);

@@ -18,7 +18,7 @@
 
 local harness = require "cluster.harness"
 
-local BENCH = assert(os.getenv("BENCH"), "run me by one of the `make bench` targets")
+local BENCH = assert(os.getenv("BENCH"), "run me by one of the `bench-` targets")
 local PART, BRIEF = os.getenv("PART") or "", (os.getenv("BRIEF") or "") ~= ""
 
 -- The smaller of two counts in a brief run.

@@ -7,8 +7,6 @@
 --
 -- Some ratios against etcd have no goal. Their goals were set against etcd's slower HTTP gateway, or compared veena's
 -- private memory with etcd's resident memory, and so do not apply to what is measured here.
---
--- What bare bounds answer is measured by `make bench`, what a snapshot costs by `make bench-snapshot`.
 
 local json = require "dkjson"
 local mime = require "mime"

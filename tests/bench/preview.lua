@@ -152,14 +152,15 @@ end)
 -- No limit is ever reached, so the rules change nothing but the work.
 measure.part("batches", OFFLINE, function(c)
 	local rows = inputs.even_fleet(BROKERS, PARTITIONS)
-	local function write_layout(name, expression)
-		return inputs.write(("%s/%s.lua"):format(c.dir, name), inputs.layout(expression))
+	local function write_layout(name, expression, hook)
+		return inputs.write(("%s/%s.lua"):format(c.dir, name), (inputs.layout(expression):gsub("forbids", hook or "%0")))
 	end
 	local rules = {
 		{ "max_per_broker", "--set max_per_broker=6" },
 		{ "a rule on tags", write_layout("tags", 'm.tags.disk == "hdd"') },
 		{ "a limit on m.replicas", write_layout("per_broker", "m.replicas >= " .. #rows) },
-		{ "a limit on plan:count", write_layout("per_topic", "plan:count(m, p.topic) >= 6") },
+		{ "a limit on plan:count", write_layout("per_topic", "plan:count(m, p.topic) >= 6"), most = 0.4 },
+		{ "a cost", write_layout("cost", 'm.id == "2" and p.partition == 3 and 1 or 0', "cost"), most = 0.4 },
 	}
 	for _, request in ipairs {
 		{ name = "drain", brokers = BROKERS, options = "--drain 1" },
@@ -169,7 +170,11 @@ measure.part("batches", OFFLINE, function(c)
 		for _, rule in ipairs(rules) do
 			local options = ("%s %s --batches %s/batches %s"):format(files, request.options, c.dir, rule[2])
 			local title = ("%s in batches, %s"):format(request.name, rule[1])
-			expect_cost(compare(title, function(side) return simulate(c, side, options) end), CPU, 2)
+			local row = compare(title, function(side)
+				assert(os.execute(("rm -rf %s/batches"):format(c.dir)))
+				return simulate(c, side, options)
+			end)
+			expect_cost(row, CPU, rule.most or NO_WORSE)
 		end
 	end
 end)

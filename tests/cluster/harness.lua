@@ -65,6 +65,19 @@ function harness.read(path)
 	return text
 end
 
+local python
+
+-- Returns the interpreter that `python3` in PATH runs. That name may be a version manager's script, which starts
+-- slowly and would also load a preloaded library.
+function harness.python()
+	if not python then
+		local pipe <close> = assert(io.popen(
+			"python3 -c 'import sys; sys.version_info >= (3, 15) and print(sys.executable)'"))
+		python = assert(pipe:read("l"), "this test needs Python 3.15 or later as python3 in PATH")
+	end
+	return python
+end
+
 -- ---- one node ----
 
 -- What a test may set before it starts a node: flags (list), env (list of "NAME=VALUE"), under (list of words: the
@@ -306,6 +319,7 @@ end
 -- folder is made), disk (true: on a real disk), auth (the password of admin: clients must say who they are), tls (true:
 -- certificates for clients and between nodes), real_hashes (true: passwords are hashed at the real cost),
 -- steady (true: a pause of the machine does not change the Raft leader; a killed one is noticed by its closed port).
+-- A server that is alone, and has no joiners, is always steady.
 function harness.new(options)
 	local members = options.nodes or 3
 	local count = members + (options.joiners or 0)
@@ -332,10 +346,11 @@ function harness.new(options)
 	c.auth_flags = { "--auth", "off" }
 	if options.auth then c:use_auth(options.auth) end
 	if options.tls then c:use_tls() end
-	if options.steady then c.flags = { "--election-ms", "4000", table.unpack(c.flags or {}) } end
+	local is_lone = options.alone and count == 1
+	if options.steady or is_lone then c.flags = { "--election-ms", "4000", table.unpack(c.flags or {}) } end
 	c.join = table.concat(peers, ","):gsub("n%d+@", "")
 	if options.alone then
-		c.flags = { "--bootstrap", table.unpack(options.flags or {}) }
+		c.flags = { "--bootstrap", table.unpack(c.flags or {}) }
 	else
 		c.peers = table.concat(peers, ",")
 	end
@@ -420,10 +435,10 @@ function Cluster:start()
 	return self
 end
 
--- The format of servers that act as an older release, by their --max-entry-type.
-local FORMAT_OF_LIMIT = { [88] = 1, [126] = 3, [143] = 4, [154] = 5, [162] = 6, [165] = 7 }
+-- The format of servers that act as Narad's or as the previous release, by their --max-entry-type.
+local FORMAT_OF_LIMIT = { [37] = 1, [169] = 8 }
 
--- A new cluster migrates to its format just after it is ready.
+-- A new cluster may be ready just before it has migrated to its format.
 local function wait_migrated(c)
 	local limit = tonumber(table.concat(c.flags or {}, " "):match("%-%-max%-entry%-type (%d+)"))
 	local format = limit and assert(FORMAT_OF_LIMIT[limit], "no format ends at this entry type") or harness.FORMAT

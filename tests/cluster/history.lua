@@ -8,10 +8,13 @@ local proc = harness.proc
 local history = {}
 
 -- Starts a load over all nodes, optionally paced; load.lines() is what its clients were told so far.
-function history.start_load(c, prefix, pause_ms)
+-- `topic` may set the `partitions` and `replicas` of each topic.
+function history.start_load(c, prefix, pause_ms, topic)
+	topic = topic or {}
 	local out = c.dir .. "/" .. prefix .. ".load"
 	local argv = { "lua5.4", "tests/cluster/programs/load.lua", prefix, out, out = out .. ".err" }
-	argv.env = { "PAUSE_MS=" .. (pause_ms or 0),
+	argv.env = { "PAUSE_MS=" .. (pause_ms or 0), "PARTITIONS=" .. (topic.partitions or 3),
+		"REPLICAS=" .. (topic.replicas or ""),
 		c.credentials and "AUTHORIZATION=" .. c:with_credentials().Authorization }
 	for _, node in ipairs(c.nodes) do argv[#argv + 1] = tostring(node.http_port) end
 	local load = { pid = c:spawn(argv) }

@@ -7,6 +7,10 @@ local shell = require "cluster.shell"
 
 local planner = {}
 
+-- For random requests, of which some cannot be met.
+planner.UNMET = { "drain", "fill", "replicas", "goal", "lost-rack", "rule", "down-broker" }
+planner.ACCEPT_UNMET = " --accept " .. table.concat(planner.UNMET, " --accept ")
+
 function planner.case(name, fn)
 	harness.case(name, { nodes = 1, start = false }, function(c) fn(shell(c), c.dir) end)
 end

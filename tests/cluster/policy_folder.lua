@@ -19,9 +19,8 @@ folder.LIVENESS = [[
 --!veena 2
 local fleet = require "lib.fleet"
 local shipped = require "shipped.liveness"
-return { params = shipped.params, review = function(cluster, member, evidence)
-  return shipped.review(cluster, member, evidence, { dead_after_s = member.tags.spot == fleet.spot and 7200 or nil })
-end }
+return shipped.with{ name = "spot", overrides = { dead_after_s = 7200 },
+  applies = function(_, member) return member.tags.spot == fleet.spot end }
 ]]
 
 folder.ADMISSION = "--!veena 2\nreturn { admit = function() return true end }\n"

@@ -109,9 +109,7 @@ function redis.stop(c, id, signal)
 end
 
 -- Starts r1, r2... in three racks. `prepare` may change each agent first.
-function redis.begin(c, count, prepare)
-	datanodes.post(c, "/v1/users", { username = "agent", password = redis.PASSWORD,
-		grants = { { action = "member", patterns = { "r*" } } } }, 201)
+function redis.start_agents(c, count, prepare)
 	datanodes.rotate_token(c, "agent")
 	c.agents, c.sentinels = {}, proc.free_ports(count)
 	local ids = {}
@@ -122,6 +120,13 @@ function redis.begin(c, count, prepare)
 		redis.start(c, "r" .. i)
 	end
 	Fleet.build(c):wait("registered", ids)
+end
+
+-- The same in a new cluster, which lacks the agents' user.
+function redis.begin(c, count, prepare)
+	datanodes.post(c, "/v1/users", { username = "agent", password = redis.PASSWORD,
+		grants = { { action = "member", patterns = { "r*" } } } }, 201)
+	redis.start_agents(c, count, prepare)
 end
 
 function redis.wait_in_sync(c, replicas)

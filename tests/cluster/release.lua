@@ -1,4 +1,4 @@
--- An earlier release (tests/releases.txt), and helpers for the data that releases wrote (tests/fixtures).
+-- The last release (tests/releases.txt), and helpers for the data that releases wrote (tests/fixtures).
 --
 -- `release.tree` is the built release that OLD_TREE names, with its `version` and its data `format`.
 
@@ -15,6 +15,12 @@ local release = {
 		nodes = 1, alone = true, auth = "fixture password", flags = { "--own-partitions", "off" }, start = false,
 	},
 }
+
+-- The options of the cluster that a kind of member in members.tar.gz belongs to.
+function release.member_cluster(kind)
+	return { nodes = 1, alone = true, auth = kind == "redis" and "secret-password" or nil,
+		flags = { "--own-partitions", "off" }, start = false, state = { logs = "*.log" } }
+end
 
 -- Runs a shell command that must succeed, and returns its output.
 function release.run(format, ...)
@@ -37,28 +43,11 @@ if release.tree then
 	end
 end
 
--- A built release without a layout policy: `release.tree` if that is old enough, and otherwise 0.3.0.
-release.pre_layout_tree = release.format and release.format <= 3 and release.tree or os.getenv("PRE_LAYOUT_TREE")
-
--- Release 0.5.0, built. It has no liveness rules, and rolls back one policy per request.
-release.pre_rules_tree = os.getenv("PRE_RULES_TREE")
-
 -- The data node of 0.1.0 is one script that today's command runs, so tests need only its source.
 release.has_first = os.execute(("git cat-file -e %s 2>/dev/null"):format(release.all[1].commit))
 function release.use_first_datanode(c)
 	release.run("git archive %s contrib/datanode | tar -xC %s", release.all[1].commit, c.dir)
 	c.datanode_tree = c.dir
-end
-
-function release.use_patched_first_datanode(c, credentials)
-	release.use_first_datanode(c)
-	-- The data node of 0.1.0 sends no credentials with its watch, so the test adds that one header to its copy.
-	release.run([[sed -i 's|"X-Veena-Client: datanode"|&, "Authorization: %s"|' %s/contrib/datanode/datanode.lua]],
-		harness.as(credentials).Authorization, c.dir)
-	-- It also never recovers from a 410, which it gets if every server restarts between two of its watches.
-	release.run(
-		[[sed -i 's|^ *node.client:next_node()|& if answer and answer.status == 410 then node.index = nil end|' %s]],
-		c.dir .. "/contrib/datanode/datanode.lua")
 end
 
 -- The start of a shell command that runs `program` as admin.

@@ -61,10 +61,18 @@ function Screen:interrupt()
 	self:prompt()
 end
 
+-- Waits until the screen is empty except for the prompt.
+function Screen:wait_for_only(prompt, ms)
+	harness.eventually(ms or 8000, "an empty screen", function()
+		local text = self:text()
+		return text:match("^(.-)\n*$") == prompt, text
+	end)
+end
+
 function Screen:clear()
 	self:prompt()
 	self:keys("C-l")
-	harness.eventually(8000, "an empty screen", function() return self:text():find("^>\n*$") end)
+	self:wait_for_only(">")
 end
 
 -- Pastes `input` on an empty screen and runs it. Returns the lines between it and the next prompt.

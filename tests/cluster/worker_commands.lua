@@ -25,10 +25,10 @@ local function set_up(c, failover_s, topic)
 	return n
 end
 
--- The script gets the shared log as $0.
+-- The script gets the shared log as $0. `c.topic` replaces the topic `jobs`.
 local function start(c, name, script, ...)
 	local w = { out = ("%s/%s.out"):format(c.dir, name) }
-	local argv = { VEENA, "worker", "--topic", "jobs", "--name", name, out = w.out,
+	local argv = { VEENA, "worker", "--topic", c.topic or "jobs", "--name", name, out = w.out,
 		env = { "VEENA_TOKEN=" .. c.token, "VEENA_URL=http://127.0.0.1:" .. c.nodes[1].http_port }, ... }
 	table.move(argv, 1, #argv, #UNPRIVILEGED + 1)
 	table.move(UNPRIVILEGED, 1, #UNPRIVILEGED, 1, argv)

@@ -1,4 +1,4 @@
--- Compares the OpenAPI file, the metrics and the log events with those of an earlier release.
+-- Compares the OpenAPI file, the metrics and the log events with those of the last release.
 
 local dkjson = require "dkjson"
 local harness = require "cluster.harness"
@@ -73,7 +73,7 @@ describe("the OpenAPI comparison", function()
 	end)
 end)
 
-describe("compared with the earlier release, nothing is removed or changes its type", function()
+describe("compared with the last release, nothing is removed or changes its type", function()
 	if not release.tree then return pending(release.missing) end
 
 	it("in the OpenAPI file", function()
@@ -95,5 +95,28 @@ describe("compared with the earlier release, nothing is removed or changes its t
 		local old = read_log_events(release.tree)
 		assert.equal("number", old["raft.role term"])
 		assert_only_known("log", removed_or_changed(old, read_log_events(".")))
+	end)
+end)
+
+-- The upgrade guide installs the package with `dpkg -i`, which replaces the programs even if a dependency is missing.
+describe("a library that the last release did not need", function()
+	if not release.tree then return pending(release.missing) end
+
+	local function read_libraries(veenad, veena)
+		local libraries = {}
+		for name in release.run("readelf -d %s %s", veenad, veena):gmatch("%(NEEDED%)[^[]+%[([^]]-)%.so") do
+			libraries[name] = true
+		end
+		return libraries
+	end
+
+	it("is installed by a step of the changelog", function()
+		local old = read_libraries(release.veenad, release.veena)
+		assert.is_true(old.liblmdb)
+		local notes = harness.read("contrib/CHANGELOG.md"):match("\n## (.-)\n## ")
+		local packages = notes:match("`apt%-get install (lib[^`]+)`") or ""
+		for name in pairs(read_libraries(os.getenv("VEENAD"), os.getenv("VEENA"))) do
+			assert(old[name] or packages:find(name, 1, true), "the changelog does not install " .. name)
+		end
 	end)
 end)

@@ -1,142 +1,112 @@
--- The accepted differences from each release, as Lua patterns with their reason. Any other difference fails a test.
+-- The accepted differences from the last release, as Lua patterns with their reason. Any other difference fails a test.
 --
--- A release's own test is excused only for the expected failure: `failure` is a part of its message, as plain text. A
--- release's files never change, so a line number identifies one assertion. If an assertion can also fail for another
--- reason, `detail` is a part of the message's further lines.
+-- A release's own test is excused only if its name starts with one of `tests`, and only for the expected failure, of
+-- whose message `failure` is a part. Both are plain text. A release's files never change, so a line number identifies
+-- one assertion.
 
-local NEW_KIND = "0.4.0 added this policy kind, and the changelog tells strict clients to expect it"
-local WORKERS = "only once the cluster has workers or their grant, and the changelog tells strict clients to expect it"
-local PATCHES = "only for a request with the new parameter changes=true"
-local NEW_SETTING = "it compares the kit's settings with that release's manual, and 0.8.0 added max_copy_rate"
--- Some seeds draw a topic with skewed leaders. spec/layout_spec.lua checks the reason for each of these transfers.
-local SKEWED_LEADERS = {
-	test = "^an upgrade plans no change in a fleet",
-	failure = "layout_spec.lua:332: ",
-	detail = "[1] = { }\n#  *[2] = ", -- The list of moves is empty, and only the number of leader changes differs.
-	reason = "since 0.7.0 an upgraded leader spreads a skewed topic's leaders, as that release's changelog says",
-}
+local OLD_LIBRARY = "the library of 0.3.0 is gone, which the changelog lists"
+local REVIEW = "review and judge are gone, which the changelog lists"
+local API_1 = "a file without the first line is standard Lua, which the changelog lists"
+local PRIVATE_FIELDS = "the plan has only its documented fields, which the changelog lists"
+local PRIVATE_MODULES = "the engine's private modules have moved, which the changelog lists"
+local BINDS_ADMIN = "an admission policy binds admin too, which the changelog lists"
+local REBUILD = "replace_dead_after_s is 30 minutes by default, which the changelog lists"
+local BARE_SERVERS = "a server without a broker gets no new partitions, which the changelog lists"
+local FIRST_SHARD = "a new worker gets one shard even under a rule, which the changelog lists"
+local RETURNS = "a shard returns only if that evens something out, which the changelog lists"
+local ROUNDS = "the balance moves in rounds, which the changelog lists"
+local HELD = "a simulation with held moves has not converged, which the changelog lists"
+local SINGULAR = "a summary says \"1 move\", which the changelog lists"
+local OLD_SERVERS = "it imitates a server before 0.8.0"
 
 local DIFFERENCES = {
-	["0.1.0"] = {
+	["0.8.0"] = {
 		openapi = {
-			["^%u+ /v1/cluster/servers%S* parameter Idempotency%-Key"] = "0.1.0 listed this header, but rejected it",
-			["^POST /v1/cluster/leader parameter Idempotency%-Key"] = "likewise",
-			["^POST %S+/forget parameter Idempotency%-Key"] = "likewise",
-			["^POST %S+/try parameter Idempotency%-Key"] = "likewise",
-			["^POST /v1/remotes/{name}/test 2XX"] = "it has always returned 501",
-			["kind%S* gained the value layout$"] = NEW_KIND,
-			["kind%S* gained the value worker$"] = WORKERS,
-			["action%S* gained the value work$"] = WORKERS,
+			["parameter X%-Veena%-Format is no longer described$"] = "servers ignore it, and send every client today's response",
+			["^GET /v1/health 200%.servers%[%]%.state lost the value unknown$"] = "only a server of 0.1.0 had that state",
+			["^GET /v1/policies 200%.globals "] = API_1,
+			["^GET /v1/policies%S* 200%.%l+%[%]%.engine was removed$"] = OLD_LIBRARY,
 		},
 		log = {
-			["^start%.certificate"] = "logged through a helper function, which the scan does not follow",
-			["^svc%.%l+ op: number %-> text"] = "0.2.0 replaced an internal number with the operation's name",
+			["^start%.plain"] = "such a server no longer starts without a permission, which the changelog lists",
+			["^node%.marker_not_removed"] = "the start fails instead, which the changelog lists",
+			["^auth%.admin_unknown password: "] = "a generated password goes to a file, which the changelog lists",
 		},
 		specs = {
-			{ test = "^command does what it is asked",
-				failure = "command_spec.lua:74: ",
-				reason = "it looks for a message's wording in the README" },
-			{ test = "^command cordons, labels",
-				failure = "'does not forget itself' is not in: ",
-				reason = "the wording of an error" },
-			{ test = "^command tries, pushes",
-				failure = "'no kind of policy 'weather' (bad_field)' is not in: ",
-				reason = "the wording of an error" },
-			{ test = "^command shows and changes the servers",
-				failure = "'no veenad answers at 127.0.0.1:1' is not in: ",
-				reason = "the wording of an error" },
-			{ test = "^command does the jobs of an operator",
-				failure = "command_spec.lua:499: ",
-				reason = "it waits for the wording of an alarm" },
-			{ test = "^command has examples that are right",
-				failure = "command_spec.lua:594: ",
-				reason = "it compares the old manual page with today's daemon" },
-			{ test = "when they run wild$",
-				failure = "policies_spec.lua:128: ",
-				reason = "since 0.2.0 a policy is disabled only after repeated faults" },
-			{ test = "^policies cannot fill the memory",
-				failure = "policies_spec.lua:332: n1: POST /v1/policies/rebalance/try: 422 instead of 400",
-				reason = "a trial reports a malformed intent as 422 bad_policy" },
-			{ test = "^a cluster with users answers 135",
-				failure = "row 68: GET /v1/assignments",
-				reason = "it masks `version` only as the last field, and `log_epoch` follows" },
-			{ test = "^the checker finds nothing wrong with the shipped",
-				failure = "check_spec.lua:28: seed 18: replicas: ",
-				reason = "today's checker also tests the balance of replicas" },
-			{ test = "^copies go without another in their place",
-				failure = "copies_spec.lua:28: ",
-				reason = "since 0.2.0 a drain does not reduce the replica count" },
-			{ test = "^the view is read%-only",
-				failure = "view_spec.lua:122: ",
-				reason = "the wording of an error" },
+			{ failure = "the library of 0.3.0 is gone", reason = OLD_LIBRARY, tests = {
+				"the balancer takes goals in another order", "the balancer still serves policies that call lib.copies",
+				"the checker only warns about a policy that ignores disks", "the table that hooks get keeps those of a goal of",
+				"the table that hooks get works with lib.balance_model", "an edited policy can still steer the rebalance",
+				"a custom goal of a released policy", "a mistake in a goal is only a warning in a policy with goals of its own",
+				"what a rule forbids is reported and stays if the rule is of a released policy",
+				"the fleet settings bind a policy that knows nothing of them", "an upgrade plans no change if",
+				"placement names the filter", "the canary pool", "disks ", "racks " } },
+			{ failure = "a policy has no field 'engine'", reason = OLD_LIBRARY, tests = { "moves in flight are not aborted" } },
+			{ failure = "check_spec.lua:116: ", reason = OLD_LIBRARY, tests = {
+				"the checker catches a rebalance that is undoing" } },
+			{ failure = "layout_mistakes_spec.lua:", reason = OLD_LIBRARY, tests = { "a policy's engine" } },
+			{ failure = "layout_spec.lua:321: ", reason = OLD_LIBRARY, tests = { "an upgrade corrects only skewed leaders" } },
+			{ failure = "language_spec.lua:19: ", reason = OLD_LIBRARY, tests = {
+				"a misspelt option or filter value is an error only in API 2: require('lib." } },
+
+			{ failure = "review and judge are gone", reason = REVIEW, tests = {
+				"a dead member is seen only by the rules for dead members", "a released policy", "a silent member is",
+				"the built-in rules that a policy drops", "a broker that has left a partition with one in-sync replica keeps",
+				"a link that is slow both ways is unknown to a released", "a slow broker keeps", "the core ",
+				"a slow broker is not excused by a broker that was set aside", "the floor of a slow broker stays two",
+				"a member that keeps failing is not delayed while", "a broker in a crash loop keeps its place",
+				"a broker that has stopped cleanly", "try says what it is to be told", "the mass-failure brake" } },
+			{ failure = "has no function 'review'", reason = REVIEW, tests = { "a released policy can pass evidence" } },
+			{ failure = "has no function 'judge'", reason = REVIEW, tests = { "liveness calls dead", "liveness kills nobody" } },
+			{ failure = "liveness_rules_spec.lua:186: ", reason = REVIEW, tests = { "a mistake in a rule names the member" } },
+			{ failure = "liveness_spec.lua:511: ", reason = REVIEW, tests = { "an ordinary mistake in a policy" } },
+			{ failure = "liveness_spec.lua:568: ", reason = REVIEW, tests = { "the core explains a malformed verdict" } },
+			{ failure = "'matches'", reason = REVIEW, tests = { "an ordinary mistake gets a warning if it leaves members",
+				"an ordinary mistake gets a warning if judge hides review" } },
+
+			{ failure = "takes a Lua pattern, no longer", reason = API_1, tests = { "the API marker",
+				"endless work (F39) ends by its budget: many globs", "bombs (F39, F42) do not go off: a pattern with nested" } },
+			{ failure = "members{...}: ", reason = API_1, tests = { "a misspelt option or filter value is an error only" } },
+
+			{ failure = "the plan has only its steps", reason = PRIVATE_FIELDS, tests = { "an edited policy can still" } },
+			{ failure = "this field of the plan ", reason = PRIVATE_FIELDS, tests = {
+				"plan.recent leaves its name to a rule of 0.7.0", "the table that hooks get has copies of the engine's lists",
+				"every hook of a stored goal keeps its own notes under the name `params`" } },
+			{ failure = "(field 'options')", reason = PRIVATE_FIELDS, tests = { "the defaults of the engine are those of" } },
+			{ failure = "the engine has no such module", reason = PRIVATE_MODULES, tests = {
+				"the shortcuts for a rule change no audit", "the shortcuts for a rule call a member closed",
+				"a private module of the engine is reported by a check" } },
+
+			{ failure = "policies_spec.lua:385: ", reason = BINDS_ADMIN, tests = { "policies say who may do what" } },
+			{ failure = "balancer_spec.lua:240: ", reason = REBUILD, tests = { "the balancer rebuilds the replicas" } },
+			{ failure = "repairs_spec.lua:96: ", reason = REBUILD, tests = { "a goal's rebuild of a dead broker respects" } },
+
+			{ failure = "command_spec.lua:104: ", reason = BARE_SERVERS, tests = { "command cordons, labels, drains" } },
+			{ failure = "command_spec.lua:514: ", reason = BARE_SERVERS, tests = { "command does the jobs of an operator" } },
+
+			{ failure = "rebalance_rules_spec.lua:161: ", reason = FIRST_SHARD, tests = {
+				"a rule of the rebalance does not delay the shards of a worker that stops" } },
+
+			{ failure = "returns_spec.lua:44: ", reason = RETURNS, tests = { "a worker that has come back exchanges" } },
+			{ failure = "returns_spec.lua:75: ", reason = RETURNS, tests = { "a worker that has come back does not get" } },
+
+			{ failure = "held_moves_spec.lua:33: ", reason = HELD, tests = { "while a rule holds the moves a simulation" } },
+			{ failure = "held_moves_spec.lua:42: ", reason = HELD, tests = { "while a rule holds the moves so does one" } },
+			{ failure = "pacing_spec.lua:121: ", reason = ROUNDS, tests = {
+				"the warm-up of a shard causes no further moves in a first deployment whose workers join after 110 s" } },
+			{ failure = "pacing_spec.lua:141: ", reason = ROUNDS, tests = { "the warm-up of a shard does not keep a young" } },
+			{ failure = "rest_spec.lua:201: ", reason = ROUNDS, tests = { "workers with equal loads and unequal counts" } },
+			{ failure = "rest_spec.lua:207: ", reason = ROUNDS, tests = { "workers with equal loads and unequal counts" } },
+			{ failure = "rest_spec.lua:217: ", reason = ROUNDS, tests = { "workers with equal loads and unequal counts" } },
+			{ failure = "rest_spec.lua:271: ", reason = ROUNDS, tests = { "a tiny shard beside one that is too large" } },
+
+			{ failure = "engine_spec.lua:180: ", reason = SINGULAR, tests = { "the outcome of a pass speaks of workers" } },
+
+			{ failure = "controller_spec.lua:195: ", reason = OLD_SERVERS, tests = { "a described cluster has the newest" } },
+			{ failure = "move_causes_spec.lua:89: ", reason = OLD_SERVERS, tests = { "the cause of a move is recorded by a" } },
+			{ failure = "(local 'warning')", reason = OLD_SERVERS, tests = { "a warning with a code " } },
 		},
-	},
-	["0.2.0"] = {
-		openapi = {
-			["/routes/watch 200%.op gained the value patch$"] = PATCHES,
-			["phase gained the value handover$"] = "only for moves of replicas, for which 0.2.0 showed no progress",
-			["kind%S* gained the value layout$"] = NEW_KIND,
-			["kind%S* gained the value worker$"] = WORKERS,
-			["action%S* gained the value work$"] = WORKERS,
-		},
-		specs = {
-			{ test = "^command does what it is asked",
-				failure = "command_spec.lua:75: ",
-				reason = "it parses an error that 0.3.0 reworded" },
-			{ test = "^command cordons, labels",
-				failure = "command_spec.lua:93: decommissioning b1 would wait",
-				reason = "since 0.3.0 a dry run says that a drain would wait while max_moves is 0" },
-			{ test = "^command loads each field",
-				failure = "command_spec.lua:323: ",
-				reason = "since 0.3.0 a higher min_in_sync waits until the replicas are in sync" },
-			{ test = "^load reports are awaited by a new leader",
-				failure = "simulate_spec.lua:105: ",
-				reason = "since 0.3.0 a drain waits too, so that it fills no disk" },
-			{ test = "by a report that predates the last move$",
-				failure = "balancer_load_spec.lua:84: ",
-				reason = "since 0.3.0 the ledger corrects such a report" },
-			{ test = "do not keep the load goal searching$",
-				failure = "balancer_load_spec.lua:189: ",
-				reason = "since 0.3.0 this uneven fleet is called blocked, not balanced" },
-			{ test = "^policies cannot fill the memory",
-				failure = "policies_spec.lua:333: n1: POST /v1/policies/rebalance/try: 422 instead of 400",
-				reason = "a trial reports a malformed intent as 422 bad_policy" },
-			{ test = "^a cluster with users answers 135",
-				failure = "row 68: GET /v1/assignments",
-				reason = "it masks `version` only as the last field, and `log_epoch` follows" },
-		},
-	},
-	["0.3.0"] = {
-		openapi = {
-			["/routes/watch 200%.op gained the value patch$"] = PATCHES,
-			["kind%S* gained the value layout$"] = NEW_KIND,
-			["kind%S* gained the value worker$"] = WORKERS,
-			["action%S* gained the value work$"] = WORKERS,
-		},
-	},
-	["0.4.0"] = {
-		openapi = {
-			["/routes/watch 200%.op gained the value patch$"] = PATCHES,
-		},
-	},
-	["0.5.0"] = {
-		specs = {
-			{ test = "^a slow broker is not excused by a hot broker",
-				failure = "liveness_spec.lua:180: ",
-				reason = "since 0.6.0 a busy spell exempts a broker only while it lasts" },
-			SKEWED_LEADERS,
-		},
-	},
-	["0.6.0"] = {
-		specs = {
-			{ test = "^the editor definitions list the settings", failure = "definitions_spec.lua:96: ", reason = NEW_SETTING },
-			SKEWED_LEADERS,
-		},
-	},
-	["0.7.0"] = {
-		specs = {
-			{ test = "^the editor definitions list the settings", failure = "definitions_spec.lua:104: ", reason = NEW_SETTING },
-		},
+		examples = { ["/brake/$"] = REVIEW },
 	},
 }
 
@@ -155,10 +125,11 @@ function known.unexplained(version, subject, found)
 	return rest
 end
 
-function known.is_expected_failure(version, test, message, details)
+function known.is_expected_failure(version, test, message)
 	for _, entry in ipairs((DIFFERENCES[version] or {}).specs or {}) do
-		local has_detail = details:find(entry.detail or "", 1, true)
-		if test:find(entry.test) and message:find(entry.failure, 1, true) and has_detail then return true end
+		for _, start in ipairs(message:find(entry.failure, 1, true) and entry.tests or {}) do
+			if test:sub(1, #start) == start then return true end
+		end
 	end
 	return false
 end

@@ -100,10 +100,8 @@ local function compare_operations(s, where, old, new)
 	end
 	compare_content(s, where .. " request", old.requestBody, new.requestBody, "request")
 	for status, response in pairs(old.responses) do
-		-- 0.1.0 described all successes as 2XX, and all errors as default.
-		local now = new.responses[status == "default" and "4XX" or status]
-		for code = 200, status == "2XX" and 204 or 0 do now = new.responses[tostring(code)] or now end
-		response, now = resolve(s.old, response), resolve(s.new, now)
+		local now = resolve(s.new, new.responses[status])
+		response = resolve(s.old, response)
 		local at = where .. " " .. status
 		if not now then
 			s.report(at, "was removed")

@@ -7,6 +7,7 @@ local release = require "cluster.release"
 local VEENA = os.getenv("VEENA") or "build/veena"
 local IS_FULL = os.getenv("SCALE") == "full"
 local SEEDS = IS_FULL and 12 or 2
+local STORED_SEEDS = IS_FULL and 12 or 4
 
 local IDEAL = { "growth", "drain", "rule" }
 local FLEETS = {
@@ -23,14 +24,15 @@ local BUDGETS = { placement = 0.75 * 5e6, rebalance = 0.75 * 50e6 }
 -- Returns the rows that plans/stored.lua prints, each with its `name`.
 local function run_stored(program, mode)
 	local rows = {}
-	local output = release.run("%s run tests/compat/plans/stored.lua %s %s %d", program, mode, release.tree, SEEDS)
+	local output = release.run("%s run tests/compat/plans/stored.lua %s %s %d", program, mode, release.tree,
+		STORED_SEEDS)
 	for name, figures in output:gmatch("([^\t\n]+)(\t[^\n]+)") do
 		table.insert(rows, { name = name })
 		for figure, value in figures:gmatch("\t([^=]+)=([^\t]+)") do
 			rows[#rows][figure] = tonumber(value)
 		end
 	end
-	assert(#rows >= 30, output)
+	assert(#rows == 26, output)
 	return rows
 end
 
@@ -44,8 +46,6 @@ end
 
 describe("the last release's", function()
 	if not release.tree then return pending(release.missing) end
-	-- `make faults` also runs this folder against each earlier release, whose test kits lack what these scripts use.
-	if release.format < #release.all then return end
 
 	for _, fleet in ipairs(FLEETS) do
 		for _, disks in ipairs{ "equal", "mixed" } do

@@ -1,4 +1,4 @@
--- Runs the policies, the Redis driver and the specs of an earlier release against today's daemon and test kit.
+-- Runs the policies, the Redis driver and the specs of the last release against today's daemon and test kit.
 -- tests/cluster/specs/upgrade/old_clients_spec.lua and release_spec.lua run its agent and its example broker.
 
 local datanodes = require "cluster.datanodes"
@@ -8,7 +8,7 @@ local redis = require "cluster.redis"
 local release = require "cluster.release"
 local run = release.run
 
-local VEENA, VEENAD = os.getenv("VEENA") or "build/veena", os.getenv("VEENAD") or "build/veenad"
+local VEENAD = os.getenv("VEENAD") or "build/veenad"
 
 -- The release's cluster specs that drive its command and the HTTP API, and depend on no internals of its daemon.
 local CLUSTER_SPECS = { "command", "dump", "policies", "simulate", "topics", "users" }
@@ -25,8 +25,7 @@ local function failures(specs)
 	assert(report:find("\n1%.%.[1-9]"), report)
 	for name, rest in ("\n" .. report):gmatch("\nnot ok %d+ %- ([^\n]*)()") do
 		local message = report:match("^\n#[^\n]*\n# Failure message: ([^\n]*)", rest - 1) or ""
-		local details = report:match("^(.-)\n[^#]", rest) or ""
-		if not known.is_expected_failure(release.version, name, message, details) then table.insert(failed, name) end
+		if not known.is_expected_failure(release.version, name, message) then table.insert(failed, name) end
 	end
 	return failed, report
 end
@@ -36,7 +35,7 @@ local function assert_pass(specs)
 	assert(#failed == 0, table.concat(failed, "\n") .. "\n\n" .. report)
 end
 
-describe("the earlier release's", function()
+describe("the last release's", function()
 	if not release.tree then return pending(release.missing) end
 
 	it("policy specs and example policies pass with today's test kit", function()
@@ -45,11 +44,9 @@ describe("the earlier release's", function()
 
 	for _, name in ipairs(CLUSTER_SPECS) do
 		local path = run("cd %s && find tests/cluster -name %s_spec.lua", release.tree, name):match("[^\n]+")
-		if path then
-			it(name .. " spec passes with its command and today's daemon", function()
-				assert_pass(("--helper=%s %s"):format(absolute("tests/compat/format.lua"), path))
-			end)
-		end
+		it(name .. " spec passes with its command and today's daemon", function()
+			assert_pass(("--helper=%s %s"):format(absolute("tests/compat/format.lua"), path))
+		end)
 	end
 
 	harness.case("shipped and example policies can be pushed, and run", { nodes = 3 }, function(c)
@@ -63,30 +60,31 @@ describe("the earlier release's", function()
 				push[into] = push[into] or {}
 				push[into][path:match("([%w_]+)%.lua$")] = harness.read(path)
 			end
-			node:put("/v1/policies", push, 200)
-			count = count + 1
-			node:post("/v1/policies/placement/try", { topic = "t" .. count }, 200)
-			node:post("/v1/policies/rebalance/try", "{}", 200)
-			for kind in pairs(push.kinds) do node:delete("/v1/policies/" .. kind, 200) end
+			if known.unexplained(release.version, "examples", { dir })[1] then
+				node:put("/v1/policies", push, 200)
+				count = count + 1
+				node:post("/v1/policies/placement/try", { topic = "t" .. count }, 200)
+				node:post("/v1/policies/rebalance/try", "{}", 200)
+				for kind in pairs(push.kinds) do node:delete("/v1/policies/" .. kind, 200) end
+			else
+				node:put("/v1/policies", push, 422)
+			end
 		end
 		assert(count > 5)
 	end)
 
-	-- 0.1.0 has no driver.
-	for name, program in pairs(release.format > 1 and { its = release.veena, ["today's"] = VEENA } or {}) do
-		harness.case(("Redis driver fails over without loss under %s agent"):format(name), {
-			nodes = 1, alone = true, auth = redis.PASSWORD, flags = { "--own-partitions", "off" },
-		}, function(c)
-			c.redis_tree, c.redis_program = release.tree, program
-			c.nodes[1]:patch("/v1/settings", { failover_after_s = 3 }, 200)
-			redis.begin(c, 3)
-			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
-			local leader = redis.wait_in_sync(c)[1].owner_id
-			redis.start_traffic(c, 1, 0.01)
-			redis.write_after(c, "kv-0", harness.proc.now_ms())
-			redis.stop(c, leader, harness.proc.SIGKILL)
-			redis.write_after(c, "kv-0", harness.proc.now_ms())
-			assert.equal(0, (redis.count_lost(c, "kv-0")))
-		end)
-	end
+	harness.case("Redis driver fails over without loss under its agent", {
+		nodes = 1, alone = true, auth = redis.PASSWORD, flags = { "--own-partitions", "off" },
+	}, function(c)
+		c.redis_tree, c.redis_program = release.tree, release.veena
+		c.nodes[1]:patch("/v1/settings", { failover_after_s = 3 }, 200)
+		redis.begin(c, 3)
+		datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
+		local leader = redis.wait_in_sync(c)[1].owner_id
+		redis.start_traffic(c, 1, 0.01)
+		redis.write_after(c, "kv-0", harness.proc.now_ms())
+		redis.stop(c, leader, harness.proc.SIGKILL)
+		redis.write_after(c, "kv-0", harness.proc.now_ms())
+		assert.equal(0, (redis.count_lost(c, "kv-0")))
+	end)
 end)

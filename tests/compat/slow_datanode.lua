@@ -1,5 +1,5 @@
--- The data node of an earlier release, slow but healthy. While the file ROOT/slow exists, its first call of `follow` or
--- `copy` in a term takes SLOW_S, and so does a takeover. It reports no progress, as 0.2.0 had no call for that.
+-- The data node of the last release, slow but healthy. While the file ROOT/slow exists, its first call of `follow` or
+-- `copy` in a term takes SLOW_S, and so does a takeover. It reports no progress.
 
 local tree = os.getenv("OLD_TREE") .. "/contrib/datanode/"
 package.path = tree .. "?.lua;" .. package.path
@@ -15,7 +15,7 @@ end
 
 local run = member.run
 function member.run(driver, args)
-	driver.reports_progress = nil -- The data node promises this since 0.4.0, and the delays below would break the promise.
+	driver.reports_progress = nil -- The data node promises this, and the delays below would break the promise.
 	for _, name in ipairs { "lead", "follow", "copy" } do
 		local callback = driver[name]
 		driver[name] = function(p, ...)

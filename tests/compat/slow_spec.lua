@@ -23,9 +23,8 @@ local function find_spare(a)
 	end
 end
 
-describe("a slow driver of an earlier release", function()
+describe("a slow driver of the last release", function()
 	if not release.tree then return pending("needs the last release; set OLD_TREE") end
-	if release.format == 1 then return end -- 0.1.0 has no driver.
 
 	harness.case("finishes its copies and its takeover at the first attempt", CLUSTER, function(c)
 		c.datanode_script = "tests/compat/slow_datanode.lua"

@@ -16,7 +16,7 @@ import time
 PERIOD_S, TIMEOUT_S, FAILURES_MAX = 2, 3, 3
 
 tls = ssl.create_default_context(cafile=sys.argv[1])
-tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 would refuse the test CA, which has no key usage.
+tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python would refuse the test CA, which has no key usage.
 port, *servers = map(int, sys.argv[2:])
 failures = dict.fromkeys(servers, 0)
 in_rotation, turns = servers[:1], itertools.count()

@@ -1,5 +1,5 @@
 // The Go client under situations.py, which describes the commands. With a topic as its argument, it is a worker for
-// leases_spec.lua and rollback.py instead. A second argument makes it report the states of its shards.
+// leases_spec.lua instead.
 package main
 
 import (
@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log"
 	"net/http"
-	"net/url"
 	"os"
 	"time"
 
@@ -50,19 +49,15 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if len(os.Args) > 1 {
-		log.Fatal(worker.Run(context.Background(), worker.Config{Veena: config, Topics: os.Args[1:2], Name: os.Args[1],
-			ReportsRunning: len(os.Args) > 2}, work))
-	}
-	if proxy, err := url.Parse(os.Getenv("http_proxy")); err == nil && proxy.Host != "" {
-		// http.ProxyFromEnvironment would exempt loopback, which the client must do by itself.
-		choose := func(r *http.Request) (*url.URL, error) {
-			if r.URL.Hostname() == os.Getenv("no_proxy") {
-				return nil, nil
-			}
-			return proxy, nil
+	if len(os.Args) > 1 && os.Args[1] == "--scripted" {
+		if err := runScripted(config); err != nil {
+			log.Fatal(err)
 		}
-		config.HTTPClient = &http.Client{Transport: &http.Transport{Proxy: choose}}
+		return
+	}
+	if len(os.Args) > 1 {
+		options := worker.Config{Veena: config, Topics: os.Args[1:2], Name: os.Args[1]}
+		log.Fatal(worker.Run(context.Background(), options, work))
 	}
 	c, err := client.New(config)
 	if err != nil {

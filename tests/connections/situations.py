@@ -9,12 +9,8 @@ A driver reads one command per line, and prints the name of the server that resp
 `read`, `write`, `register`, `beat` (a heartbeat), `retry` (a read through the client's own retries, if it has any), and
 `watch`, which keeps a watch open from then on. Lua's member also has `call`, a write through the command's client.
 """
-import contextlib
-import multiprocessing
 import os
 import pathlib
-import shutil
-import signal
 import socket
 import ssl
 import subprocess
@@ -23,10 +19,8 @@ import tempfile
 import time
 
 from mock import Mock
+from table import HERE, NODE, VEENA, Table, eventually
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-VEENA = os.getenv("VEENA", "build/veena")
-NODE = shutil.which(os.getenv("NODE", "node")) or "node"  # A driver's environment has no PATH.
 DRIVERS = {
     "command": [VEENA, "--timeout", "8s", "run", HERE + "/driver.lua"],
     "lua": [VEENA, "run", HERE + "/driver.lua", "library"],
@@ -34,23 +28,8 @@ DRIVERS = {
     "python": [sys.executable, "-B", HERE + "/driver.py"],
     "node": [NODE, HERE + "/driver.mjs"],
 }
-SITUATIONS = {}
-
-
-def situation(*tags, **variants):
-    def add(function):
-        for name, argument in variants.items():
-            SITUATIONS[f"{function.__name__}_{name}"] = tags, lambda lab, argument=argument: function(lab, argument)
-        if not variants:
-            SITUATIONS[function.__name__] = tags, function
-    return add
-
-
-def eventually(what, condition, seconds=20):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, "timed out: " + what
-        time.sleep(0.02)
+table = Table()
+situation = table.situation
 
 
 class Lab:
@@ -263,6 +242,21 @@ def trusts_no_other_ca(lab):
     assert not a.requests
 
 
+@situation(with_a_ca="server", without_a_ca=None)
+def chooses_the_scheme_of_a_bare_address(lab, certificate):
+    a = lab.server("a", certificate=certificate)
+    lab.start(f"127.0.0.1:{a.port}", VEENA_CACERT=f"{lab.directory}/ca.pem" if certificate else "")
+    lab.reaches("a", attempts=1)
+
+
+@situation()
+def sends_nothing_in_clear_to_a_bare_address_with_a_ca(lab):
+    a = lab.server("a")
+    lab.start(f"127.0.0.1:{a.port}", VEENA_CACERT=f"{lab.directory}/ca.pem")
+    lab.fails()
+    assert not a.requests
+
+
 @situation()
 def uses_a_proxy_except_for_loopback(lab):
     proxy, a = lab.server("proxy"), lab.server("a")
@@ -272,6 +266,40 @@ def uses_a_proxy_except_for_loopback(lab):
     a.mode = "not_ready"
     lab.reaches("proxy")
     assert proxy.requests[-1].path == "http://far.test:7942/v1/read"
+
+
+@situation(all_proxy="all_proxy", all_proxy_in_upper_case="ALL_PROXY")
+def uses_the_proxy_in(lab, variable):
+    lab.start("http://far.test:7942", **{variable: lab.server("proxy").url})
+    lab.reaches("proxy", attempts=1)
+
+
+@situation("network", a_network={"no_proxy": "10.0.0.0/8, 192.0.2.0/24"}, an_address={"NO_PROXY": "::1,192.0.2.1"},
+           everything={"no_proxy": "*"})
+def bypasses_the_proxy_for(lab, variables):
+    lab.start(lab.server("a", host="192.0.2.1"), http_proxy=lab.server("proxy").url, **variables)
+    lab.reaches("a", attempts=1)
+
+
+@situation("network")
+def uses_the_proxy_outside_of_the_exempt_networks(lab):
+    lab.start(lab.server("a", host="192.0.2.1"), http_proxy=lab.server("proxy").url,
+              no_proxy="192.0.2.128/25,2.1,fd00::/8,192.0.2.1/99")
+    lab.reaches("proxy", attempts=1)
+
+
+@situation("network")
+def ignores_http_proxy_in_upper_case(lab):
+    lab.start(lab.server("a", host="192.0.2.1"), HTTP_PROXY=lab.server("proxy").url)
+    lab.reaches("a", attempts=1)
+
+
+@situation("libraries")
+def names_a_proxy_that_fails(lab):
+    proxy = lab.server("proxy", "gateway_page")
+    lab.start("http://far.test:7942", http_proxy=f"http://ann:secret@{proxy.address}")
+    error = lab.fails()
+    assert f"through the proxy {proxy.address}" in error and "secret" not in error, error
 
 
 # ---- learning ----
@@ -443,28 +471,5 @@ def uses_newly_assigned_urls(lab):
     lab.reaches("b", lab.server("b").url, attempts=1)
 
 
-def run(directory, client, name):
-    signal.signal(signal.SIGALRM, signal.default_int_handler)  # It raises, so the drivers are ended.
-    signal.alarm(60)
-    with contextlib.ExitStack() as cleanup:
-        SITUATIONS[name][1](Lab(directory, client, cleanup))
-
-
-def run_all(directory, clients, name):
-    """Forks, because starting Python takes longer than most situations."""
-    context = multiprocessing.get_context("fork")
-    runs = [context.Process(target=run, name=client, args=(directory, client, name)) for client in clients.split(",")]
-    for process in runs:
-        process.start()
-    for process in runs:
-        process.join()
-    failed = [process.name for process in runs if process.exitcode != 0]
-    assert not failed, f"failed or timed out: {failed}"
-
-
 if __name__ == "__main__":
-    if len(sys.argv) == 1:
-        for title, (its_tags, _) in SITUATIONS.items():
-            print(title, *its_tags)
-    else:
-        run_all(*sys.argv[1:])
+    table.main(Lab)

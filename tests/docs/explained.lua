@@ -1,8 +1,8 @@
 -- Prints each health reason, alert and error code that `veena help` does not explain.
 -- Usage: veena run explained.lua SOURCE_TREE
 
-local help = require "veena.help"
-local terminal = require "veena.terminal"
+local help = require "veena.shell.help"
+local terminal = require "veena.text.terminal"
 
 local tree = ...
 

@@ -1,7 +1,7 @@
 -- Prints docs/reference/policy-fields.md from the editor definitions that `veena policy init` writes. A field's
 -- description is the comment above its `@field` line. Fields without one are listed together below the table.
 
-local MODULES = { "goal_types", "policy.types.policies", "policy.types.liveness", "policy.types.rebalance",
+local MODULES = { "policy.goal_types", "policy.types.policies", "policy.types.liveness", "policy.types.rebalance",
 	"policy.types.kit" }
 
 ---@class docs.Section
@@ -37,6 +37,11 @@ local SECTIONS = {
 	{ class = "liveness.KeptOut", title = "`kept_out`" },
 	{ class = "liveness.StalledMove", title = "A stalled move" },
 	{ class = "liveness.LatestMeasure", title = "A measure" },
+	{ heading = "The failures of shards", class = "liveness.Shard", title = "`shard`",
+		text = "These are the arguments of [`decide_shard` and `decide_worker`](liveness.md#failures-of-shards)." },
+	{ class = "liveness.Failure", title = "A failure" },
+	{ class = "liveness.Worker", title = "`worker`" },
+	{ class = "liveness.Group", title = "`group`" },
 	{ heading = "Realistic brokers", class = "spec.BrokerOptions", title = "Option",
 		text = "`veena simulate --brokers` and the test kit take these options." },
 	{ heading = "A simulation's report", class = "spec.Report" },

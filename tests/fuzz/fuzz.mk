@@ -2,8 +2,9 @@
 
 FUZZERS := $(patsubst tests/fuzz/%.c,%,$(sort $(wildcard tests/fuzz/fuzz_*.c)))
 REPLAYS := $(FUZZERS:%=$(B)/asan/fuzz/%)
-# The folder a fuzzer is linked with: FOLDER for fuzz_FOLDER.c and fuzz_FOLDER_NAME.c, otherwise model.
-fuzz_folder = $(or $(filter $(FOLDERS),$(word 2,$(subst _, ,$1))),model)
+# The folder a fuzzer is linked with: FOLDER for fuzz_FOLDER.c and fuzz_FOLDER_NAME.c, otherwise model. Those of
+# control also use the test kit.
+fuzz_folder = $(patsubst control,trial,$(or $(filter $(FOLDERS),$(word 2,$(subst _, ,$1))),model))
 # Its world is that of the unit tests, which has a clock and peers of its own.
 fuzz_libs_fuzz_node := -lcmocka -Wl,--allow-multiple-definition
 
@@ -18,7 +19,7 @@ endef
 # CI replays each corpus file once. `make fuzz` needs libFuzzer, which only clang has.
 $(foreach f,$(FUZZERS),$(eval $(call fuzzer_rules,$f,asan,$(B)/asan/fuzz/$f,$(B)/asan/tests/fuzz/replay.o)))
 $(foreach f,$(FUZZERS),$(eval $(call fuzzer_rules,$f,fuzz,$(B)/fuzz/$f)))
-$(B)/fuzz/%: override CC := clang
+$(B)/fuzz/%: override CC = $(CLANG)
 CFLAGS_fuzz := $(CFLAGS_asan) -fsanitize=fuzzer-no-link
 LDFLAGS_fuzz := $(LDFLAGS_asan) -fsanitize=fuzzer
 

@@ -7,8 +7,9 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "control/sandbox/sandbox.h"
-#include "control/sandbox/source.h"
+#include "control/policy/policy.h"
+#include "sandbox/sandbox.h"
+#include "sandbox/source.h"
 #include "tests/support/sandbox_script.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -46,10 +47,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	assert(clock_mono_ms() - begun < LONGEST_MS);
 	is_untouched();
 
-	struct buf warnings = { 0 };
-	source_warnings("policy", (struct str){ (const char *)data, size }, &warnings);
-	assert(utf8_valid(buf_cstr(&warnings), warnings.len));
-	buf_fini(&warnings);
+	struct arena arena = { 0 };
+	const struct str_pair module = { STR_LIT("m"), { (const char *)data, size } };
+	const struct policy_text text = { "policy", module.value, .lib = &(struct str_map){ &module, 1 } };
+	const char *outdated = policy_explain_outdated(&text, NULL, &arena);
+	assert(!outdated || (strlen(outdated) < sizeof(fault.message) + 128 && !strchr(outdated, '\n')));
+	arena_fini(&arena);
 
 	struct str rest = { (const char *)data, size }, literal;
 	bool is_required;

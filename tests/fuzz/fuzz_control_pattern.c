@@ -5,7 +5,7 @@
 #include <lualib.h>
 #include <string.h>
 
-#include "control/sandbox/sandbox.h"
+#include "sandbox/sandbox.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -9,7 +9,6 @@
  *   kind & 4      wait for the next step and be applied together with it
  */
 #include <assert.h>
-#include <stdalign.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -4,17 +4,19 @@
 package.loaded["veena.json"].find_error = function(text)
 	if #text % 4 ~= 0 then return (text:byte(-1) * 31) % (#text + 1), "unexpected text" end
 end
-package.loaded["veena.json_errors"] = dofile("lua/json_errors.lua")
+package.loaded["veena.text.json_errors"] = dofile("lua/text/json_errors.lua")
+package.loaded["veena.spec.maps"] = dofile("lua/spec/maps.lua")
 
 local modules = {}
-for _, name in ipairs { "text", "cells", "broker_table", "brokers", "topic_settings", "partitions", "log_dirs" } do
+for _, name in ipairs { "text", "cells", "broker_states", "broker_table", "brokers", "topic_settings", "partitions",
+	"log_dirs" } do
 	modules[name] = dofile("lua/kafka/" .. name .. ".lua")
 	package.loaded["veena.kafka." .. name] = modules[name]
 end
 
 return function(bytes)
 	for _, name in ipairs { "brokers", "partitions", "log_dirs" } do
-		local ok, result = pcall(modules[name], modules.text.decode(bytes), string.format)
+		local ok, result = pcall(modules[name], bytes, string.format)
 		assert(ok or type(result) == "table" and result.problem, result)
 	end
 	local quoted = '1,"' .. bytes:gsub('"', '""') .. '",x'

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "control/sandbox/lua_value.h"
+#include "sandbox/lua_value.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -41,11 +41,14 @@ function clients.start(name, command, grants)
 			for url in $(echo $VEENA_URL | tr , ' '); do veena --url $url barrier; done]],
 			name, grants:gsub("%S+", "--grant %0"))
 	end
+	-- Only Debian's interpreter has redis-py, but it is too old for the veena package.
+	local python = os.getenv("PYTHON")
+	if command:match("^keys%.py") then python = "/usr/bin/python3" end
 	operator.run([[name=%s contrib=/usr/share/veena/contrib
 		printf '%%s\n' VEENA_URL=$VEENA_URL VEENA_CACERT=$VEENA_CACERT VEENA_TOKEN_FILE=$PWD/$name.token "COMMAND='%s'" \
-			PYTHONPATH=$contrib/python:$contrib/workers/cache >$name.env
+			PYTHON=%s PYTHONPATH=$contrib/python:$contrib/workers/cache >$name.env
 		scp $name.env c1:/etc/veena/
-		ssh c1 "dpkg -i $PWD/veena.deb && systemctl start client@$name"]], name, command)
+		ssh c1 "dpkg -i $PWD/veena.deb && systemctl start client@$name"]], name, command, python)
 end
 
 -- Waits until every client has succeeded on every shard since the call.

@@ -1,6 +1,6 @@
 # `make journeys`: an ordinary week in one cluster that has everything. README.md in this folder describes it.
 
-JOURNEY_DEBS := git openssl iproute2 procps strace lua-busted lua-socket lua-dkjson $(REDIS_DEBS) $(GO_DEBS)
+JOURNEY_DEBS := git openssl iproute2 procps strace lua-busted lua-socket lua-dkjson $(REDIS_DEBS)
 JOURNEYS := $(B)/journeys
 TOOL_SPECS += tests/journeys/ledger_spec.lua
 
@@ -37,4 +37,4 @@ endif
 .PHONY: lint-journeys
 lint-python: lint-journeys
 lint-journeys:
-	$(Q)$(PYTHON) -m flake8 --max-line-length 120 tests/journeys/clients
+	$(call in_venv,$(FLAKE8) tests/journeys/clients)

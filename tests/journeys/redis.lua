@@ -29,6 +29,7 @@ end
 
 function redis.import()
 	local old = ("REDISCLI_AUTH=old-secret redis-cli -e -h %s "):format(machines.address("c1"))
+	follow(GUIDE, "Back up and restore", { only = "veena init" })
 	follow(GUIDE, "Back up and restore", { only = "export", replace = INSTALLED })
 	run([[echo old-secret >old.password
 		ssh c1 redis-server --daemonize yes --pidfile pid --requirepass old-secret --repl-diskless-sync-delay 0]])
@@ -45,7 +46,7 @@ end
 -- per key adds up to about two seconds for a load, and four for an AOF rewrite.
 local function slow_down_r1()
 	local keys = tonumber(run("python3 clients/keys.py list cache | wc -l")) // 6 + 100
-	run([[dir=$PWD/hosts/r1/etc/veena
+	run([[dir=$PWD/hosts/r1/etc/veena-redis
 		echo "include $dir/*.included" >>$dir/redis.conf
 		printf '%%s\n' 'appendfsync everysec' 'key-load-delay %d' 'rdb-key-save-delay %d' \
 			'loading-process-events-interval-bytes 1024' >$dir/slow.included]], 2000000 // keys, 4000000 // keys)
@@ -62,7 +63,7 @@ function redis.change_settings()
 		["restart-site $site"] = "restart-site $site; [ $site != a ] || python3 clients/servers.py await-login r1" } })
 	assert(not on_r1("INFO persistence"):find("'aof_rewrite_in_progress': 1"), "a replica is in sync, but cannot lead")
 	run("grep 'warning: appendfsync is everysec' hosts/r1/veena-redis@r1.log")
-	run("scp redis.conf r1:/etc/veena/")
+	run("scp redis.conf r1:/etc/veena-redis/")
 	on_r1("CONFIG SET appendfsync always key-load-delay 0 rdb-key-save-delay 0")
 	run("veena control resume rebalance")
 end

@@ -6,6 +6,7 @@ local machines = require "journeys.machines"
 local operator = require "journeys.operator"
 local pauses = require "journeys.pauses"
 local redis = require "journeys.redis"
+local services = require "journeys.services"
 local setup = require "journeys.setup"
 local await, follow, run = operator.await, operator.follow, operator.run
 
@@ -81,6 +82,12 @@ step("unhealthy-deploy", {}, function()
 		{ replace = { ["w1 w2 w3"] = "w1", ["@jobs"] = "@web", [":7950"] = ":7951" } })
 end)
 
+step("tenants", {}, services.tenants)
+
+step("warm-handover", {}, services.warm_handover)
+
+step("broken-release", {}, services.broken_release)
+
 step("restart-servers", {}, function() follow(ROUTINE, "Restart the servers") end)
 
 step("restart-brokers", {}, function() follow(ROUTINE, "Restart the brokers") end)
@@ -133,7 +140,7 @@ step("rebalance-rule", {}, (require "journeys.growth"))
 step("rotate-tokens", { rest_s = 12 }, function()
 	for _, token in ipairs {
 		{ user = "brokers", dir = "/etc/veena" },
-		{ user = "redis", dir = "/etc/veena" },
+		{ user = "redis", dir = "/etc/veena-redis" },
 		{ user = "jobs", dir = "/etc/veena-worker" },
 	} do
 		local hosts = run("cd hosts && ls */%s/%s.token | cut -d/ -f1 | xargs", token.dir, token.user):match("[^\n]+")
@@ -255,8 +262,8 @@ step("restore", { needs = "replace-server", outage_s = RESTORE_OUTAGE_S }, funct
 	run("veena health --wait --timeout 90s && seq 5 | example-broker produce late 0")
 	follow(RECOVERY, "Restore from a backup")
 	await("every broker has reported", "veena -e 'assert(#recovery.status().waiting_for == 0)'")
-	run("veena recovery adopt | grep 'veena topics alter late --min-in-sync 2'")
-	run("veena topics alter late --min-in-sync 2")
+	run("veena recovery adopt | grep 'veena topics alter late --retention-ms'")
+	await("the adopted topic has the default minimum", [[veena -e 'assert(topic("late").min_in_sync == 2)']])
 	clients.await_progress()
 	finish_recovery()
 	run("test $(example-broker consume late 0 | wc -l) = 5 && veena --yes topics delete late")

@@ -1,4 +1,4 @@
--- The week's start on release 0.7.0, and the upgrade from it. Everything that is specific to that release is here.
+-- The week's start on release 0.8.0, and the upgrade from it. Everything that is specific to that release is here.
 
 local clients = require "journeys.clients"
 local harness = require "cluster.harness"
@@ -16,15 +16,16 @@ local function set_up_old_release()
 	setup.brokers()
 	setup.jobs()
 	setup.web()
-	setup.redis()
+	run("veena settings set pool_tag=driver")
+	setup.redis { ["veena init"] = "/run/new/bin/veena init" }
 	clients.await_progress()
 	harness.proc.sleep_ms(10000) -- Health takes some seconds to reflect the load.
 end
 
 function upgrade.run()
 	set_up_old_release()
-	follow("docs/operations/upgrading.md", "Upgrade from 0.7.0", { replace = { ["r1 r2"] = "b1 b2 b3 b4 b5 b6 r1 r2" } })
 	operator.install("new")
+	follow("docs/operations/upgrading.md", "Upgrade from 0.8.0", { replace = { ["r1 r2"] = "b1 b2 b3 b4 b5 b6 r1 r2" } })
 	rest(15) -- New servers can have old brokers, agents and workers for days.
 	follow("docs/operations/routine.md", "Restart the brokers")
 	follow(WORKERS, "Restart the workers")

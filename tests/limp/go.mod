@@ -1,6 +1,6 @@
 module limp
 
-go 1.19
+go 1.27
 
 require veena v0.0.0
 

@@ -5,7 +5,6 @@ package main
 import (
 	"flag"
 	"fmt"
-	"math/rand"
 	"os"
 	"regexp"
 	"runtime"
@@ -70,7 +69,6 @@ func runCells(cells []cell, atATime int) (failed int) {
 
 func main() {
 	flag.Parse()
-	rand.Seed(time.Now().UnixNano()) // Only for the fleets' addresses.
 	cells := selectCells()
 	var shared, alone []cell
 	for _, c := range cells {

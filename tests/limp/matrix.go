@@ -27,7 +27,7 @@ func (c cell) String() string {
 func (c cell) needsIdleMachine() bool { return c.matches(`(leader|follower|move-\w+)/cpu/slowest`) }
 
 func parseCell(name string) (c cell) {
-	for _, one := range strings.Split(name, "+") {
+	for one := range strings.SplitSeq(name, "+") {
 		words := strings.Split(one, "/")
 		c = append(c, fault{words[0], words[1], words[2]})
 	}
@@ -55,9 +55,9 @@ func (f fault) letsCopyAdvance() bool {
 
 func singleFaults() (all []fault) {
 	add := func(parts, places, hows string) {
-		for _, part := range strings.Fields(parts) {
-			for _, where := range strings.Fields(places) {
-				for _, how := range strings.Fields(hows) {
+		for part := range strings.FieldsSeq(parts) {
+			for where := range strings.FieldsSeq(places) {
+				for how := range strings.FieldsSeq(hows) {
 					all = append(all, fault{part, where, how})
 				}
 			}
@@ -81,7 +81,7 @@ func matrix(seed int64, pairs int) (cells []cell) {
 	}
 	cells = append(cells, parseCell("move-target/disk/slow+dns/lookups/dead")) // The move starts during the outage.
 	// A partition with two replicas gives up the second only for waits above two seconds.
-	for _, name := range strings.Fields("disk/slowest disk/stalling disk/dead disk/passing") {
+	for name := range strings.FieldsSeq("disk/slowest disk/stalling disk/dead disk/passing") {
 		cells = append(cells, parseCell("sole-follower/"+name), parseCell("mirrored-leader/"+name))
 	}
 	cells = append(cells, parseCell("link/replication/slower")) // between two brokers, both ways

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -114,7 +115,7 @@ func (n *network) relay(from, to *process, source, sink net.Conn, kind *atomic.V
 			if !from.isServer && to.isServer {
 				kind.Store(kindOf(buffer[:size], kind.Load().(string)))
 			}
-			chunks <- chunk{append([]byte(nil), buffer[:size]...), kind.Load().(string), time.Now()}
+			chunks <- chunk{slices.Clone(buffer[:size]), kind.Load().(string), time.Now()}
 		}
 	}()
 	for c := range chunks {

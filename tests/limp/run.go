@@ -198,8 +198,7 @@ func (r *run) execute() error {
 
 	var tasks sync.WaitGroup
 	spawn := func(task func()) {
-		tasks.Add(1)
-		go func() { defer tasks.Done(); task() }()
+		tasks.Go(task)
 	}
 	r.start = time.Now().Add(hundredths(55)) // A new controller gives the brokers time to find it before it blames one.
 	if r.end = r.start.Add(hundredths(350)); r.hasMove() {
@@ -210,13 +209,11 @@ func (r *run) execute() error {
 	ctx, stop := context.WithDeadline(watching, r.end)
 	defer stop()
 	for _, p := range r.producers {
-		p := p
 		spawn(func() { p.run(ctx) })
 	}
 	time.Sleep(time.Until(r.start))
 	spawn(func() { r.observe(ctx, c) })
 	for _, fault := range r.cell {
-		fault := fault
 		spawn(func() { fault.inject(ctx, f, r.parts[fault.part]) })
 	}
 	if r.hasMove() {

@@ -42,7 +42,7 @@ func (g *workerGroup) start(f *fleet, count int) error {
 	var ctx context.Context
 	ctx, g.cancel = context.WithCancel(context.Background())
 	failures := make(chan error, count)
-	for i := 0; i < count; i++ {
+	for i := range count {
 		topic := fmt.Sprint("jobs", i)
 		if err := f.call("POST", "/v1/topics", object{"name": topic, "partitions": 1, "stateless": true}, nil); err != nil {
 			return err
@@ -51,11 +51,9 @@ func (g *workerGroup) start(f *fleet, count int) error {
 		config := worker.Config{Topics: []string{topic}, Name: fmt.Sprint("w", i), Log: log.New(io.Discard, "", 0),
 			Veena: client.Config{URLs: append(urls[i%3:3:3], urls[:i%3]...), User: "admin", Password: password,
 				DisableLearning: true}}
-		g.running.Add(1)
-		go func() {
-			defer g.running.Done()
+		g.running.Go(func() {
 			failures <- worker.Run(ctx, config, g.work)
-		}()
+		})
 	}
 	err := retry(setUpLimit, func() error {
 		if int(g.started.Load()) < count {

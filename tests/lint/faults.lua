@@ -77,7 +77,8 @@ end
 local function find_tests()
 	local found = {}
 	local pipe = assert(io.popen("cd '" .. root:gsub("'", "'\\''")
-		.. "' && find tests spec -name '*.[ch]' -o -name '*.lua' -o -path 'tests/raft/*.txt' | LC_ALL=C sort"))
+		.. "' && find tests spec -name '*.[ch]' -o -name '*.lua' ! -name known.lua -o -path 'tests/raft/*.txt'"
+		.. " | LC_ALL=C sort")) -- known.lua only quotes the names of tests.
 	for path in pipe:lines() do
 		if not path:find("^tests/lint/") then
 			local seen = {}

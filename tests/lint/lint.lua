@@ -14,21 +14,23 @@ local ROWS = {
 	{ "base" },
 	{ "codec" },
 	{ "model" },
-	{ "raft", "wal", "store", "bbolt" },
+	{ "raft", "wal", "store", "bbolt", "sandbox" },
 	{ "net", "fsm" },
 	{ "node" },
 	{ "service" },
 	{ "http", "control" },
+	{ "trial" },
 	{ "daemon", "cli" },
 }
 
--- Narrower than the rows. The control files named here reach neither the node nor the service directly.
+-- Narrower than the rows. The files of control and trial named here reach neither the node nor the service directly.
 local ONLY = {
 	{ files = "^raft/", may = { base = true } },
 	{ files = "^wal/", may = { base = true } },
-	{ files = "^control/view", may = { fsm = true, store = true, model = true, codec = true, base = true } },
-	{ files = "^control/sandbox", may = { fsm = true, store = true, model = true, codec = true, base = true } },
-	{ files = "^control/testkit", may = { fsm = true, store = true, model = true, codec = true, base = true } },
+	{ files = "^control/view",
+		may = { sandbox = true, fsm = true, store = true, model = true, codec = true, base = true } },
+	{ files = "^trial/",
+		may = { control = true, sandbox = true, fsm = true, store = true, model = true, codec = true, base = true } },
 }
 
 -- Headers of base/ that a folder promised to live without: what is replayed has no clock, and what returns codes
@@ -42,12 +44,13 @@ local NOT_FOR = {
 -- Outside libraries: header (a Lua pattern) and the folders it may be included in.
 local ROOMS = {
 	{ "^lmdb%.h$", "store" },
-	{ "^setjmp%.h$", "control" },
-	{ "^lua%.h$", "control", "cli" },
-	{ "^lauxlib%.h$", "control", "cli" },
-	{ "^lualib%.h$", "control", "cli" },
+	{ "^setjmp%.h$", "sandbox", "control" },
+	{ "^lua%.h$", "sandbox", "control", "trial", "cli" },
+	{ "^lauxlib%.h$", "sandbox", "control", "trial", "cli" },
+	{ "^lualib%.h$", "sandbox", "control", "trial", "cli" },
 	{ "^ev%.h$", "net", "http", "daemon" },
 	{ "^msgpack", "codec", "net" },
+	{ "^openssl/evp%.h$", "codec", "net", "service", "cli" },
 	{ "^openssl/sha%.h$", "model", "net", "service" },
 	{ "^openssl/", "net", "service", "cli" },
 	{ "^crypt%.h$", "service" },
@@ -56,20 +59,23 @@ local ROOMS = {
 	{ "^editline/", "cli" },
 	{ "^xxhash%.h$", "fsm", "store" },
 	{ "^zstd%.h$", "control" },
-	{ "^nmmintrin%.h$", "base" },
+	{ "^isa%-l/", "base", "cli" },
+	{ "^unistr%.h$", "base", "cli" },
+	{ "^uniwidth%.h$", "cli" },
+	{ "^iconv%.h$", "codec" },
 }
 
 -- The C library and the kernel: everywhere but in raft/.
 local SYSTEM = {}
-for name in ([[arpa/inet assert ctype dirent endian errno fcntl getopt inttypes libgen limits locale malloc math net/if
-	netdb
-	netinet/in netinet/tcp poll pthread sched signal stdalign stdarg stdatomic stdbool stddef stdint stdio stdlib
-	stdnoreturn string strings syslog termios time unistd wchar]]):gmatch("%S+") do
+for name in ([[arpa/inet assert ctype dirent endian errno fcntl ftw getopt glob inttypes libgen limits locale malloc
+	math net/if netdb
+	netinet/in netinet/tcp poll pthread sched signal stdarg stdatomic stdckdint stddef stdint stdio stdlib
+	string strings syslog termios time unistd wchar]]):gmatch("%S+") do
 	SYSTEM[name .. ".h"] = true
 end
 -- raft/ has no I/O, clock or thread; stdio.h is there for snprintf.
 local RAFT_SYSTEM = {}
-for name in ("assert inttypes limits stdarg stdbool stddef stdint stdio stdlib string"):gmatch("%S+") do
+for name in ("assert inttypes limits stdarg stddef stdint stdio stdlib string"):gmatch("%S+") do
 	RAFT_SYSTEM[name .. ".h"] = true
 end
 

@@ -4,18 +4,19 @@ C_FILES := $(filter %.c %.h,$(FILES))
 LUA_FILES := $(filter %.lua,$(FILES))
 # Run the command $2 if the optional tool $1 is installed, and report a skip otherwise.
 if_installed = $(Q)if command -v $1 >/dev/null; then $2; else echo "skipped: $1 is not installed"; fi
-TIDY_FLAGS = -std=c11 -D_GNU_SOURCE $(INCLUDES) -I.
+CLANG_TIDY ?= clang-tidy-22
+TIDY_FLAGS = -std=c23 -D_GNU_SOURCE $(INCLUDES) -I.
 TIDIED := $(patsubst %/,$(B)/lint/%.tidy,$(sort $(dir $(filter %.c,$(C_FILES)))))
 
 # One run per folder, because starting clang-tidy takes as long as checking a file.
 $(foreach f,$(filter %.c,$(C_FILES)),$(eval $(patsubst %/,$(B)/lint/%.tidy,$(dir $f)): $f))
 $(B)/lint/%.tidy: .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
 	@mkdir -p $(@D)
-	$(Q)clang-tidy --quiet $(filter %.c,$^) -- $(TIDY_FLAGS) $(if $(filter tests/sim%,$*),-DVEENA_SIM) >$@.log 2>&1 && \
+	$(Q)$(CLANG_TIDY) --quiet $(filter %.c,$^) -- $(TIDY_FLAGS) $(if $(filter tests/sim%,$*),-DVEENA_SIM) >$@.log 2>&1 && \
 		mv $@.log $@ || { cat $@.log; exit 1; }
 
 LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js lint-js-types lint-cycles \
-	lint-annotations lint-openapi lint-shell lint-chart lint-alerts lint-python lint-workflow lint-new-gcc lint-new-clang
+	lint-node-declarations lint-annotations lint-openapi lint-shell lint-chart lint-alerts lint-python lint-workflow lint-clang
 .PHONY: lint $(LINTS)
 lint: $(LINTS) ## Run all linters
 lint-arrows:
@@ -37,6 +38,7 @@ lint-lua:
 NEW_FILES = $(filter-out $(file <tests/lint/exempt.txt),$(FILES))
 export LUALS ?= lua-language-server
 NPM_BIN := tests/node_modules/.bin
+TSC := tests/node_modules/typescript-7/bin/tsc
 TYPED_LUA = $(filter-out tests/% spec/% %_spec.lua,$(filter %.lua,$(NEW_FILES)))
 lint-types:
 	$(call if_installed,$(LUALS),tests/lint/types $(B)/lint/types $(TYPED_LUA))
@@ -46,16 +48,27 @@ lint-js:
 	$(call if_installed,$(NPM_BIN)/eslint,$(NPM_BIN)/eslint -c tests/lint/eslint.config.mjs \
 		$(filter %.js %.mjs,$(NEW_FILES)))
 lint-js-types:
-	$(call if_installed,$(NPM_BIN)/tsc,$(NPM_BIN)/tsc -p tests/lint && $(NPM_BIN)/tsc -p tests/lint/tsconfig.node.json)
+	$(call if_installed,$(TSC),$(TSC) -p tests/lint && $(TSC) -p tests/lint/tsconfig.node.json)
 
-# Debian's interpreter, because another one in PATH would not find Debian's packages.
-PYTHON ?= /usr/bin/python3
+# TypeScript does not read the annotations of an installed package, so the Node package has declarations.
+DECLARATIONS := $(B)/lint/declarations/veena.d.mts
+emit_declarations = $(TSC) -p tests/lint/tsconfig.declarations.json --outDir $(dir $(DECLARATIONS))
+lint-node-declarations:
+	$(call if_installed,$(TSC),$(emit_declarations) && { cmp -s $(DECLARATIONS) contrib/node/veena.d.mts || \
+		{ echo "contrib/node/veena.d.mts is outdated; run make node-declarations"; exit 1; }; })
+.PHONY: node-declarations
+node-declarations: ## Regenerate the TypeScript declarations of the Node package
+	$(Q)$(emit_declarations) && cp $(DECLARATIONS) contrib/node/veena.d.mts
+
+# The interpreter of a virtual environment with the packages of tests/requirements.txt.
+VENV_PYTHON ?=
+in_venv = $(if $(VENV_PYTHON),$(Q)$(VENV_PYTHON) -m $1,@echo "skipped: $(firstword $1) needs VENV_PYTHON")
+FLAKE8 := flake8 --max-line-length 120
 PYTHON_FILES = $(filter contrib/workers/%.py contrib/python/veena/%.py contrib/python/example.py,$(FILES))
 lint-python:
-	$(Q)$(PYTHON) -m flake8 --max-line-length 120 $(PYTHON_FILES) tests/workers/rq_jobs.py $(wildcard tests/connections/*.py) \
-		$(wildcard contrib/site/*.py)
-	$(Q)$(PYTHON) -m flake8 --max-line-length 120 --extend-ignore E402 tests/compat/python # Patching precedes imports.
-	$(Q)$(PYTHON) -m mypy --strict --no-error-summary --cache-dir $(B)/lint/mypy $(PYTHON_FILES)
+	$(call in_venv,$(FLAKE8) $(PYTHON_FILES) tests/workers/rq_jobs.py $(wildcard tests/connections/*.py contrib/site/*.py))
+	$(call in_venv,$(FLAKE8) --extend-ignore E402 tests/compat/python) # Patching precedes imports.
+	$(call in_venv,mypy --strict --no-error-summary --cache-dir $(B)/lint/mypy $(PYTHON_FILES))
 
 SHELL_FILES = $(shell grep -lE '^\#!/bin/(ba)?sh' .ci/run $(filter-out $(wildcard $(addsuffix *.*,$(sort $(dir $(FILES))))),$(NEW_FILES)))
 lint-shell:
@@ -70,20 +83,13 @@ lint-chart:
 lint-alerts:
 	$(call if_installed,$(PROMTOOL),$(LUA) tests/deploy/alerts.lua $(PROMTOOL) $(B)/lint/alerts.json)
 
-# Debian's compilers are older than those of many users. gcc finds some warnings only while it optimises.
-NEW_GCC ?= gcc-15
-NEW_CLANG ?= clang-21
-# A compiler from another source has its own system headers, which lack the libraries.
-HOST_HEADERS = --sysroot=/ -idirafter /usr/include/$(shell $(CC) -print-multiarch)
-.PHONY: objects
-objects: $(foreach f,$(filter-out gen,$(FOLDERS)),$(call objects_of,release,$f))
-lint-new-gcc:
-	$(call if_installed,$(NEW_GCC),$(MAKE) B=$(B)/lint/new-gcc CC=$(NEW_GCC) CPPFLAGS='$(HOST_HEADERS)' WERROR=1 objects)
-lint-new-clang:
-	$(call if_installed,$(NEW_CLANG),$(NEW_CLANG) $(filter-out -fno-semantic-interposition,$(CFLAGS_common)) \
-		$(HOST_HEADERS) -Werror -fsyntax-only $(filter src/%.c,$(C_FILES)))
+# The build uses gcc, whose warnings differ from those of clang.
+CLANG ?= clang-22
+lint-clang:
+	$(Q)$(CLANG) $(filter-out -fno-semantic-interposition,$(CFLAGS_common)) -Werror -fsyntax-only \
+		$(filter src/%.c,$(C_FILES))
 
-lint-cycles: $(foreach f,service control fsm,$(call objects_of,release,$f))
+lint-cycles: $(foreach f,service control trial fsm,$(call objects_of,release,$f))
 	$(Q)$(LUA) tests/lint/cycles.lua $^
 
 API_TABLES := $(B)/release/api-tables
@@ -107,7 +113,7 @@ ANALYZER_CHECKS := -*,clang-analyzer-*,-clang-analyzer-security.insecureAPI.Depr
 $(B)/analyze/%.log: %.c $(filter src/%.h,$(C_FILES))
 	@mkdir -p $(@D)
 	$(say) "ANALYZE $<"
-	$(Q)clang-tidy --quiet --config="{Checks: '$(ANALYZER_CHECKS)'}" $< -- $(TIDY_FLAGS) >$@.tmp 2>&1 && \
+	$(Q)$(CLANG_TIDY) --quiet --config="{Checks: '$(ANALYZER_CHECKS)'}" $< -- $(TIDY_FLAGS) >$@.tmp 2>&1 && \
 		$(NO_ASLR) $(CC) $(CFLAGS_common) -O1 -fanalyzer -c -o /dev/null $< >>$@.tmp 2>&1 && \
 		mv $@.tmp $@ || { cat $@.tmp; exit 1; }
 

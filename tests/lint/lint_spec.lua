@@ -41,10 +41,10 @@ local function tree(extra)
 	files["src/daemon/veenad.c"] =
 		'#include <ev.h>\n\n#include "control/x.h"\n#include "http/x.h"\n#include "daemon/threads.h"\n'
 	files["src/http/x.c"] = '/* strcpy(a, b) in a comment */\nconst char *s = "time(0)";\nint t = x->time(0) + x.rand();\n'
-	files["lua/README.md"] = "| high | `main`, `high/` | x | low |\n| low | `low/` | x | `high.allowed` |\n"
-	files["lua/main.lua"] = 'require "veena.high.allowed"\nrequire "veena.low.x"\n'
+	files["lua/README.md"] = "| `high` | low |\n| `low` | `high.allowed` |\n"
+	files["lua/high.lua"] = 'require "veena.high.allowed"\nrequire "veena.low.x"\n'
 	files["lua/high/allowed.lua"] = 'require "veena.json"\n'
-	files["lua/low/x.lua"] = '-- require "veena.main"\nrequire "veena.high.allowed"\n'
+	files["lua/low/x.lua"] = '-- require "veena.high"\nrequire "veena.high.allowed"\n'
 	for path, text in pairs(extra or {}) do files[path] = text end
 	return files
 end
@@ -59,7 +59,7 @@ describe("lint", function()
 	-- what is broken -> file, its text, what the finding must say
 	local cases = {
 		["an arrow upward"] = { "src/model/y.c", '#include "store/x.h"\n', "src/model/y.c:1: wrong arrow" },
-		["a Lua module that requires upward"] = { "lua/low/y.lua", '\nrequire "veena.main"\n',
+		["a Lua module that requires upward"] = { "lua/low/y.lua", '\nrequire "veena.high"\n',
 			"lua/low/y.lua:2: wrong arrow" },
 		["a computed Lua name that leads upward"] = { "lua/low/y.lua", 'require("veena.high." .. name)\n',
 			"lua/low/y.lua:1: wrong arrow" },
@@ -68,8 +68,8 @@ describe("lint", function()
 		["a value appended to a printed command"] = { "lua/low/y.lua", 'print("veena policy check " .. dir)\n',
 			"lua/low/y.lua:1: build a printed command" },
 		["a Lua module that the map lacks"] = { "lua/new.lua", "\n", "lua/new.lua:1: it belongs to no part" },
-		["a map that names a missing module"] = { "lua/README.md", "| all | `main`, `high/`, `low/`, `gone` | x | |\n",
-			"lua/README.md:1: there is no lua/gone.lua" },
+		["a map that names a missing module"] = { "lua/README.md", "| `gone` | |\n",
+			"lua/README.md:1: there is no lua/gone" },
 		["a new folder at the top"] = { "web/README.md", "x\n", "web/README.md:1: no folder of its own at the top" },
 		["a fault in a nested folder"] = { "src/net/a/b/y.c", '#include "fsm/x.h"\n', "src/net/a/b/y.c:1: wrong arrow" },
 		["an arrow sideways"] = { "src/net/y.c", '#include "fsm/x.h"\n', "src/net/y.c:1: wrong arrow" },

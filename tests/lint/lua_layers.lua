@@ -8,27 +8,23 @@ local function words_of(cell)
 	return words
 end
 
--- Returns the parts in the order of the table. An entry of `files` is a module's name, or a folder's with its slash.
+-- Returns the rows of the table by the name of their part.
 local function read_parts(text)
 	local parts = {}
 	local number = 0
 	for line in text:gmatch("(.-)\n") do
 		number = number + 1
-		local name, files, allowed = line:match("^| (%l+) |([^|]*)|[^|]*|([^|]*)|$")
-		if name then
-			table.insert(parts, { name = name, line = number, files = words_of(files), allowed = words_of(allowed) })
-		end
+		local name, allowed = line:match("^| `([%l_]+)` |([^|]*)|$")
+		if name then parts[name] = { name = name, line = number, allowed = words_of(allowed) } end
 	end
 	return parts
 end
 
+-- A module belongs to its folder. One outside the folders, such as `client`, belongs to the part of its own name.
+-- `veena.spec` itself is written in C.
 local function part_of(parts, module)
-	local entry = module:gsub("%..*", "/")
-	for _, part in ipairs(parts) do
-		for _, each in ipairs(part.files) do
-			if each == entry then return part end
-		end
-	end
+	if module == "spec" then return nil end
+	return parts[module:match("^[^.]*")]
 end
 
 local function may_require(part, module, target)
@@ -36,13 +32,6 @@ local function may_require(part, module, target)
 		if name == target.name or name == module then return true end
 	end
 	return part == target
-end
-
-local ALIASES = "lua/aliases.lua"
-
-local function is_alias(tree, module)
-	local pattern = "%f[%w_]" .. module:gsub("%.", "%%.") .. '"?%]? ='
-	return tree.exists(ALIASES) and tree.read(ALIASES):find(pattern) ~= nil
 end
 
 -- Any string that names a module counts, because some names reach `require` through a variable or are only a prefix.
@@ -56,10 +45,8 @@ local function check_file(tree, parts, path, part)
 			if target and not may_require(part, module, target) then
 				tree.find(path, number, 'wrong arrow: %s may not require "veena.%s" of %s; see %s', part.name, module,
 					target.name, MAP)
-			elseif not target and part.name == "kit" and module ~= "spec" then
+			elseif not target and part.name == "spec" and module ~= "spec" then
 				tree.find(path, number, 'wrong arrow: the servers run the kit, and do not have "veena.%s"', module)
-			elseif not target and is_alias(tree, module) and path ~= ALIASES then
-				tree.find(path, number, '"veena.%s" is an old name; see %s', module, ALIASES)
 			end
 		end
 	end
@@ -68,10 +55,9 @@ end
 -- `tree` has the functions `list`, `read`, `exists` and `find` of lint.lua.
 return function(tree)
 	local parts = tree.exists(MAP) and read_parts(tree.read(MAP)) or {}
-	for _, part in ipairs(parts) do
-		for _, entry in ipairs(part.files) do
-			local path = "lua/" .. entry:gsub("[^/]$", "%0.lua")
-			if not tree.exists(path) then tree.find(MAP, part.line, "there is no %s", path) end
+	for name, part in pairs(parts) do
+		if not tree.exists("lua/" .. name) and not tree.exists("lua/" .. name .. ".lua") then
+			tree.find(MAP, part.line, "there is no lua/%s", name)
 		end
 	end
 	for _, path in ipairs(tree.list("find lua -name '*.lua' 2>/dev/null")) do
@@ -79,7 +65,7 @@ return function(tree)
 		if part then
 			check_file(tree, parts, path, part)
 		else
-			tree.find(path, 1, "it belongs to no part: add it to the table in %s", MAP)
+			tree.find(path, 1, "it belongs to no part: move it into a folder of the table in %s", MAP)
 		end
 	end
 end

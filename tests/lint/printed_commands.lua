@@ -1,7 +1,7 @@
 -- Find a command that lua/ formats as text, and that a space or a quote in a value would therefore break.
 
 -- These put only names of veena's own commands and parameters into a command.
-local EXEMPT = { "^lua/command_line%.lua$", "^lua/help%.lua$", "^lua/repl/", "^lua/spec/" }
+local EXEMPT = { "^lua/text/command_line%.lua$", "^lua/shell/help%.lua$", "^lua/repl/", "^lua/spec/" }
 
 local PATTERNS = {
 	"`veena [^`\"]*%%[sq]", -- "run `veena why %s`"
@@ -25,7 +25,7 @@ return function(tree)
 		for line in (matches_any(path, EXEMPT) and "" or tree.read(path)):gmatch("(.-)\n") do
 			number = number + 1
 			if not line:find("^%s*%-%-") and matches_any(line, PATTERNS) then
-				tree.find(path, number, "build a printed command from its words, with lua/command_line.lua")
+				tree.find(path, number, "build a printed command from its words, with lua/text/command_line.lua")
 			end
 		end
 	end

@@ -2,6 +2,7 @@
  *
  * A heartbeat can be delayed for any time and delivered any number of times, and a response can be delayed or lost. A
  * worker uses its whole lease. The topic can be deleted and created again, and veena can be restored from a backup.
+ * The target of a move warms the shard up, which can fail. Its report of that is as unreliable as any heartbeat.
  *
  *   1. At most one worker holds the shard under a valid lease.
  *   2. Each new owner has a higher token.
@@ -18,7 +19,7 @@
 
 /* veena. A timer counts down from when its entry was applied. `issued` stands for the clock. */
 byte owner = NOBODY, target = NOBODY, token, last_token, issued, fence, timer[N];
-bool has_registered[N], is_known[N];
+bool has_registered[N], is_known[N], is_warm;
 
 /* A worker, its last heartbeat and the response to one. Each `_left` is what remains of a lease that was counted from
  * when the heartbeat was sent. */
@@ -34,6 +35,7 @@ byte newest_token, newest_owner, i;
 inline pass_on(successor) {
 	owner = successor;
 	target = NOBODY;
+	is_warm = false;
 	if
 	:: owner != NOBODY && issued < TOKENS -> issued++; last_token++; token = last_token
 	:: else -> owner = NOBODY; token = 0
@@ -45,7 +47,7 @@ inline forget(w) {
 	timer[w] = 0;
 	if
 	:: owner == w -> pass_on(target)
-	:: target == w -> target = NOBODY
+	:: target == w -> target = NOBODY; is_warm = false
 	:: else
 	fi
 }
@@ -101,9 +103,12 @@ active [N] proctype worker() {
 	/* What veena decides about this worker */
 	:: d_step { is_known[_pid] && !timer[_pid] -> forget(_pid) }
 	:: d_step { is_known[_pid] && owner == NOBODY && !fence -> pass_on(_pid) }
-	:: d_step { is_known[_pid] && owner != NOBODY && owner != _pid -> target = _pid }
+	:: d_step { is_known[_pid] && owner != NOBODY && owner != _pid -> target = _pid; is_warm = false }
+	/* The end of a warm-up only asks the owner for a release, which a worker may send at any time anyway. */
+	:: d_step { target == _pid && has_request[_pid] && !is_warm -> is_warm = true }
+	:: d_step { target == _pid && has_request[_pid] && !is_warm -> target = NOBODY }
 #ifdef NO_RELEASE
-	:: d_step { target == _pid -> pass_on(_pid) }
+	:: d_step { target == _pid && is_warm -> pass_on(_pid) }
 #endif
 	od
 }
@@ -117,7 +122,12 @@ active proctype world() {
 		}
 		i = 0
 	}
-	:: d_step { /* The topic is deleted and created again. */
+	:: d_step { /* The topic is deleted and created again. Its shard stays with its owner until it is released. */
+		target != NOBODY ->
+		target = NOBODY;
+		is_warm = false
+	}
+	:: d_step { /* The same before format 9. */
 		owner != NOBODY ->
 		pass_on(NOBODY);
 #ifndef NO_DELETE_FENCE

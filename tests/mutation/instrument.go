@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"go/ast"
@@ -8,7 +9,7 @@ import (
 	"go/token"
 	"os"
 	"path/filepath"
-	"sort"
+	"slices"
 	"strings"
 )
 
@@ -152,9 +153,8 @@ func (in *instrumenter) rewrite(module, path string) (text, pkg string, err erro
 			ast.Inspect(function, in.visit)
 		}
 	}
-	sort.Slice(in.insertions, func(i, j int) bool {
-		a, b := in.insertions[i], in.insertions[j]
-		return a.offset < b.offset || a.offset == b.offset && a.order < b.order
+	slices.SortFunc(in.insertions, func(a, b insertion) int {
+		return cmp.Or(cmp.Compare(a.offset, b.offset), cmp.Compare(a.order, b.order))
 	})
 	var out strings.Builder
 	done := 0

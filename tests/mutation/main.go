@@ -38,7 +38,7 @@ func readNotes(file string, names []string) (map[string]string, error) {
 	text, err := os.ReadFile("tests/mutation/" + file)
 	exists, notes := setOf(names), map[string]string{}
 	var group []string
-	for _, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		if trimmed := strings.TrimSpace(line); strings.HasPrefix(line, "\t") {
 			for _, name := range group {
 				notes[name] = trimmed

@@ -51,7 +51,7 @@ func listScenarios() (names []string, err error) {
 
 // run returns the scenario's failure, or "". An error means that it could not run.
 func (t *tester) run(scenario, env string) (failure string, err error) {
-	for i := 0; i < attempts; i++ {
+	for range attempts {
 		if failure, err = t.runOnce(scenario, env); err == nil {
 			break
 		}

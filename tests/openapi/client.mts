@@ -13,6 +13,7 @@ function ok<T>(result: { data?: T; error?: components["schemas"]["error"] }): T 
 
 const id = "b1", topic = "orders";
 const { session } = ok(await api.POST("/v1/cluster/members", { body: { id, addr: "127.0.0.1:1" } }));
+ok(await api.POST("/v1/cluster/members", { body: { id: "b2", addr: "127.0.0.1:2" } }));
 const header = { "X-Veena-Session": `${id}:${session}` };
 const beat = ok(await api.POST("/v1/cluster/members/{id}/heartbeat", { params: { path: { id }, header }, body: {} }));
 const created = ok(await api.POST("/v1/topics", {

@@ -11,7 +11,7 @@ local SETTINGS = {
 	dead_after_s = "The time without a heartbeat before a member is marked dead",
 	failover_after_s = "The time without a heartbeat before a partition's leader is replaced, or a follower leaves the "
 		.. "in-sync set",
-	replica_lag = "The most offsets by which an in-sync replica may lag; it applies only once it is set",
+	replica_lag = "The most offsets by which an in-sync replica may lag, or 0 for no limit",
 	replica_stall_s = "The longest time by which an in-sync replica may lag",
 	default_partitions = "The partitions of a topic that is created without a count",
 	max_partitions = "The most partitions that a request may ask for",
@@ -22,6 +22,8 @@ local SETTINGS = {
 		.. "the tag `tier=gold`",
 	weight_tag = "The member tag with the member's relative capacity, such as `disk_tb`",
 	max_disk = "The share of its reported capacity above which a broker's disk counts as full",
+	from_placement = "The fleet settings that were never set, and have their value from the placement policy; a request's "
+		.. "list is ignored",
 }
 
 return {
@@ -66,6 +68,7 @@ return {
 		unclean = "Whether a replica that is not in sync may become the leader, which can lose records",
 		write_without_lease = "Whether a leader continues when it cannot renew its lease",
 		stateless = "Whether the partitions are shards that workers run",
+		stopped = "Whether an operator has stopped the shards of this stateless topic",
 	},
 	topic_detail = {
 		schema_version = "The latest version of the schema; 0 if there is none",
@@ -79,7 +82,10 @@ return {
 		owner_liveness = "Whether that member is marked dead. A member that is down stays alive until then.",
 		status = "Present unless the owner is alive",
 	},
-	listed_topic = { partition_counts = "With detail=true, how many of its partitions are unhealthy or moving" },
+	listed_topic = {
+		partition_counts = "With detail=true, how many of its partitions are unhealthy or moving",
+		condition_counts = "With detail=true, how many of its partitions have each condition",
+	},
 
 	assignment = {
 		topic = "The topic's name",
@@ -87,6 +93,7 @@ return {
 		partition = "The partition's number",
 		state = "Whether it has an owner, and whether that owner is changing or marked dead",
 		condition = "Its state as the CLI and the dashboard show it; only in the response to a read",
+		down = "Those of its members that are down; only in the response to a read",
 		owner_id = "The member that leads it; empty if there is none",
 		target_id = "The member to which an unreplicated partition is moving",
 		move_id = "Identifies that move",
@@ -152,6 +159,10 @@ return {
 		liveness_reason = "Why the liveness policy has marked it dead, or leaves it alone although it is suspect",
 		liveness_rule = "The rule of the liveness policy that gave that reason",
 		awaits_verdict = "Whether it has stopped cleanly, and its replicas wait for the liveness policy's verdict",
+	},
+	worker_changes = {
+		version = "The worker's change counter, as in a heartbeat's response",
+		renewed = "A number that rises with each heartbeat that renews the worker's lease",
 	},
 	worker_readiness = {
 		ready = "Whether a worker has started its first shards, or is a spare",
@@ -241,7 +252,7 @@ return {
 		reasons = "Every reason, if there are several",
 		kind = "The kind of the policy that failed",
 		line = "The line of the policy at which it failed",
-		reason = "The policy's own explanation",
+		reason = "The policy's own explanation, or why the server is blocked",
 		traceback = "The policy's stack when it failed",
 		logs = "What the policy logged",
 	},
@@ -260,6 +271,7 @@ return {
 		would = "Whether the request would be accepted",
 		intents = "The changes that it would make",
 		reasons = "Why it would be refused, or what it would wait for",
+		predictions = "What would follow from it, in words",
 		member = "The member of a decommission",
 		would_decommission = "The same as would, for Narad's clients",
 		voter = "Whether that member votes in Raft",
@@ -273,6 +285,11 @@ return {
 		dropped_goals = "The goals that the new policy lacks",
 		warning_details = "Every warning with its code, including the advisory ones that `warnings` omits",
 	},
+	parameter_origins = {
+		origins = "Where each value in `params` comes from: default, override, setting, layout, placement_override or "
+			.. "placement_source",
+		belongs_to = "For each value that the placement policy only reads, where it is set: settings or layout",
+	},
 	policy_warning = {
 		code = "The kind of warning, which determines the further fields",
 		message = "The warning as a sentence, whose wording can change",
@@ -284,7 +301,9 @@ return {
 		hook = "The goal's hook that has failed",
 		topic = "A topic of the workers on which the rules fail",
 		problem = "Their error",
-		reason = "The placement policy's reason for placing nothing",
+		reason = "The policy's reason for placing nothing, or for not marking the member dead",
+		member = "The member that would never be marked dead",
+		parameter = "The parameter that has no effect",
 		name = "The function that is never called",
 		expected = "The name that was probably meant",
 		module = "The private module",
@@ -302,6 +321,7 @@ return {
 		child = "The child topic",
 		partition = "The partition's number",
 		partitions = "The number of partitions",
+		replica_count = "The replicas of each partition of a new topic, if there are several",
 		children_detached = "The children that lose their parent",
 		from = "The member that gives up the partition or the leadership",
 		to = "The member that gets it",
@@ -328,6 +348,7 @@ return {
 		topics = "The topics of this page, by name",
 		next_page_token = "The page_token of the next page; empty after the last",
 	},
+	condition_count = { condition = "A condition, without its cause", partitions = "How many partitions have it" },
 	partition_counts = {
 		offline = "Partitions without a leader that serves",
 		under_replicated = "Partitions with fewer in-sync replicas than the topic wants",
@@ -342,6 +363,18 @@ return {
 		labels = "Operators' labels, which policies can read",
 		replicas = "The wanted number of replicas of each partition",
 		write_without_lease = "Whether a leader continues when it cannot renew its lease",
+	},
+	topic_restart = {
+		partition = "Restart only this shard",
+	},
+	restart = {
+		topic = "The topic's name",
+		state = "How far the last restart has come; none if there has not been one",
+		index = "The log index at which it began, which identifies it",
+		first = "The first shard to restart",
+		last = "The last shard to restart",
+		restarted = "How many shards have restarted, and run again",
+		failure = "Why it has ended early",
 	},
 	topic_alter = {
 		labels = "Labels to set; null removes one",
@@ -461,6 +494,7 @@ return {
 		kind = "Whether a replica is replaced or added; absent for an unreplicated partition",
 		source = "The member from which a new replica copies",
 		idle_s = "For how long the move has made no progress",
+		warming_s = "For how long the target has been warming the shard up, if it is doing that",
 		max_copy_rate = "The bytes per second that the target may receive for all its moves, which only the Raft leader "
 			.. "knows; absent if it has no limit or ignores it",
 		cause = "With detail=true, why it was started, such as repair, drain or operator; absent if that is unknown",

@@ -13,12 +13,12 @@ return {
 	reason = "code message",
 	dry_run = [[dry_run:bool would:bool intents:planned[] reasons:reason[]
 		member? would_decommission?:bool voter?:bool owned_partitions?:uint inbound_moves?:uint
-		replicas?:uint bytes?:uint +write_warnings]],
+		replicas?:uint bytes?:uint predictions?:reason[] +write_warnings]],
 	write_warnings = "warnings?:string[] affected_partitions?:uint{}",
 	planned = "intent|recovery",
 	intent = [[op topic? child? partition?:uint partitions?:uint children_detached?:string[] from? to? pin?:bool
 		unclean?:bool data_loss?:bool add? remove? id? cluster_addr? voter?:bool kind? version?:uint user?
-		topics_without_owner?:string[] remote? links?:string[] warnings?:string[] params?:any{}
+		replica_count?:uint topics_without_owner?:string[] remote? links?:string[] warnings?:string[] params?:any{}
 		replicas?:replica[] members?:string[] +policy_effects +loss]],
 
 	-- Topics, schemas and children
@@ -27,7 +27,8 @@ return {
 	partition_stat = "index:uint owner_node? owner_liveness:liveness status?:(owner_unavailable)",
 	liveness = "(unassigned,unknown,alive,dead)",
 	topic_list = "topics:listed_topic[] next_page_token",
-	listed_topic = "+topic partition_counts?:partition_counts",
+	listed_topic = "+topic partition_counts?:partition_counts condition_counts?:condition_count[]",
+	condition_count = "condition:condition partitions:uint",
 	partition_counts = "offline:uint under_replicated:uint below_min_in_sync:uint unplaced:uint moving:uint",
 	child = "name id? attach_epoch? delay_ms:int lag_messages:uint lag_complete:bool remote? paused?:bool",
 	child_list = "parent parent_id? children:child[]",
@@ -42,7 +43,7 @@ return {
 	partition_state = "(placed,unplaced,moving,leaderless,owner_dead)",
 	assignment = [[topic topic_id partition:uint state:partition_state owner_id target_id? move_id?:uint pinned?:bool
 		version:uint log_epoch?:uint leader_epoch?:uint replicas?:replica[] stateless?:bool +serving_fault
-		condition?:condition +write_warnings]],
+		down?:string[] condition?:condition +write_warnings]],
 	condition = "state level:(ok,info,warning,error) cause?",
 	serving_fault = [[fault?:(down,server_down,unresponsive,failed,no_lease,starting,not_started,isolated) fault_reason?]],
 	replica = "id in_sync:bool coming?:bool replaces? leo?:uint eligible?:bool lagging?:bool best?:bool last_epoch?:uint",
@@ -58,7 +59,7 @@ return {
 	report_result = [[code? leader_epoch?:uint in_sync?:string[] changed?:bool min_isr_leo?:uint index?:uint
 		eligible?:string[] version?:uint min_in_sync?:int]],
 	move = [[topic topic_id partition:uint move_id:uint from to from_status to_status blocked? way_out? pinned?:bool
-		progress?:copy_progress kind?:(replace,add) source? idle_s?:uint cause? max_copy_rate?:uint]],
+		progress?:copy_progress kind?:(replace,add) source? idle_s?:uint warming_s?:uint cause? max_copy_rate?:uint]],
 	copy_progress = [[phase:(copying,frozen,handover) copied_bytes:uint total_bytes:uint at:uint copied_records?:uint
 		total_records?:uint remaining_bytes?:uint]],
 	move_list = "moves:move[] more?:bool next_page_token? queue?:move_queue",
@@ -76,7 +77,10 @@ return {
 		refused?:refusal[]
 		resumed:uint more:bool all_deletions?:bool witnesses?:witness[] members_at_risk?:string[] adoptable?:uint
 		held_again?:uint would_start_empty?:uint settings?:guessed_setting[] setting_count?:uint
+		stateless_topics?:restored_shards[] stateless_topic_count?:uint missing_topics?:missing_topic[]
 		outdated?:uint was_deleted?:bool retained?:retained_topic[] warning?]],
+	restored_shards = "topic partitions:uint",
+	missing_topic = "topic worker",
 	retained_topic = "topic_id members:string[] awaited?:string[] settings?:any{}",
 	guessed_setting = "topic setting value:uint reported?:uint replicas:uint is_adopted:bool from_record?:bool",
 	refusal = "member kind:(broker,worker) code message cluster_id?",
@@ -92,6 +96,8 @@ return {
 	stats_result = "accepted:uint ignored:uint min_interval_s?:uint",
 	cluster_stats = "members:member_load[]",
 	member_load = "id status_since?:int status_changes?:uint stats?:number{}",
+	worker_group_list = "groups:worker_group[]",
+	worker_group = "name topics:string[] workers:uint shards:uint unplaced:uint load:number{}",
 	topic_stats = "topic partitions:partition_load[]",
 	partition_load = "partition:uint moved_at?:int preferred? stats?:number{}",
 
@@ -119,13 +125,16 @@ return {
 	registration = "member:member~ cluster_id +recovery_terms registration?:uint features?:string[] +session",
 	member_state = "status:(alive,dead) draining:bool placeable:bool +recovery_terms +session",
 	new_worker = "id session heartbeat_ms:uint lease_ms:uint accepts_states?:bool accepts_restarting?:bool "
-		.. "accepts_checking?:bool +server_addrs",
+		.. "accepts_checking?:bool accepts_warming?:bool +server_addrs",
 	shard = [[topic topic_id partition:uint count:uint token:uint release:bool write_without_lease:bool
-		state?:(running,starting,failed) checking?:bool port?:uint]],
+		state?:(running,starting,failed) checking?:bool warming?:bool port?:uint]],
+	warmup = "topic topic_id partition:uint count:uint move_id:uint warm:bool",
 	worker_state = [[version:uint heartbeat_ms:uint lease_ms:uint accepts_states?:bool accepts_restarting?:bool
-		accepts_checking?:bool +worker_readiness shards:shard[] shards_digest? shards_unchanged?:bool
-		+server_addrs]],
-	worker_changes = "version:uint",
+		accepts_checking?:bool accepts_warming?:bool +worker_readiness shards:shard[] shards_digest?
+		shards_unchanged?:bool warmups?:warmup[] paused_topics?:string[] topic_labels?:labels{} +server_addrs]],
+	labels = "string{}",
+	restart = "topic state:(none,restarting,done,failed) index?:uint first?:uint last?:uint restarted?:uint failure?",
+	worker_changes = "version:uint renewed?:uint",
 	loss = "unplaced?:uint moves_ended?:uint leaders_lost?:uint replicas_dropped?:uint",
 	lost_member = "id +loss index:uint",
 
@@ -144,6 +153,7 @@ return {
 	log_change = "subject text bookkeeping:bool time_ms?:uint",
 	log_command = "type:uint name args?:any{}",
 	replay = [[start_ms:uint end_ms:uint format:uint view:any{} worker_groups:any[] stateless_topics:any[] policies:any{}
+		worker_patterns?:any{}
 		events:replay_event[] outcome:replay_outcome]],
 	replay_event = [[time_ms:uint event member? kind? placeable?:bool tags?:string{} labels?:string{} topics?:string[]
 		for_s?:int topic? record?:any{} partition?:uint from? to? name? value?:string|number version?:uint policy?:any{}
@@ -151,29 +161,32 @@ return {
 	replay_outcome = [[dead_marks:dead_mark[] copies:uint leader_changes:uint shard_moves:uint offline_ms:uint
 		below_min_in_sync_ms:uint down_ms:uint down_at_end:uint under_replicated_ms:uint under_replicated_at_end:uint
 		unprotected_ms:uint unprotected_at_end:uint draining_ms:uint draining_at_end:uint shard_times:shard_times[] ]],
-	shard_times = "topic start_ms?:uint stop_ms?:uint",
+	shard_times = "topic start_ms?:uint stop_ms?:uint warm_ms?:uint",
 	dead_mark = "member time_ms:uint",
 	setting = "name value:int",
 	fleet_setting = "name:(site_tag,subsite_tags,pool_tag,weight_tag,max_disk) value:string|number",
 
 	-- Policies
-	policy_list = "kinds:policy_kind[] policies:policy[] subjects?:string{} globals:string[] budgets:budget{}",
+	policy_list = "kinds:policy_kind[] policies:policy[] subjects?:string{} budgets:budget{}",
 	budget = "instructions:uint memory:uint wall_ms:uint",
 	policy_record = "kind:policy_kind version:uint source author? at?:int note?",
-	policy = "+policy_record sha256 bytes:uint engine? state params?:any{} fault?:fault",
+	policy = "+policy_record sha256 bytes:uint state params?:any{} fault?:fault",
 	fault = "message line:int at:uint count:uint traceback? logs?:string[]",
 	policy_change = "version:uint policies:policy_record[] warnings?:string[] params?:any{} +policy_effects",
-	policy_effects = "settings?:any{} dropped_goals?:string[] warning_details?:policy_warning[]",
+	policy_effects = "settings?:any{} dropped_goals?:string[] warning_details?:policy_warning[] +parameter_origins",
+	parameter_origins = "origins?:string{} belongs_to?:string{}",
 	policy_warning = [[code message advisory?:bool rule? count?:uint example? goal? goals? hook? topic? problem? reason?
-		name? expected? module? file? line?:uint property? seed?:int count_now?:uint refusal?]],
+		member? parameter? name? expected? module? file? line?:uint property? seed?:int count_now?:uint refusal?]],
 	policy_history = "versions:policy_version[]",
-	policy_version = "version:uint source sha256? engine? author at:int note copy_of?:uint lib:string[] params?:any{} "
+	policy_version = "version:uint source sha256? author at:int note copy_of?:uint lib:string[] params?:any{} "
 		.. "unchanged_kinds?:string[]",
 	policy_try = [[source? kinds?:string{} lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}
 		assignment?:string|any{} old?:json_schema new?:json_schema request?:any{} passes?:uint view?:bool
-		page_token? params?:any{} show_params?:bool simulate?:scenario side_effects?:state_change]],
-	state_change = "cordoned?:bool{} resume?:policy_kind",
-	scenario = [[add?:uint drain?:string[] fail?:string[] stop?:string[] restart?:string[]
+		page_token? params?:any{} show_params?:bool simulate?:scenario side_effects?:state_change check?:bool
+		rollback?:tried_rollback]],
+	tried_rollback = "settings?:any{}",
+	state_change = "cordoned?:bool{} ends_maintenance?:string[] resume?:policy_kind",
+	scenario = [[add?:uint tags?:string{} drain?:string[] fail?:string[] stop?:string[] restart?:string[]
 		labels?:label_change{} topic_labels?:label_change{}]],
 	label_change = "label_value{}",
 	label_value = "string|bool",
@@ -181,8 +194,9 @@ return {
 		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[]
 		params?:any{} defaults?:any{} simulation?:any{} worker_page_tokens?:string[] offline?:bool
 		summary? warning_details?:policy_warning[] not_called? file_modules?:string{} fault_trial?:fault_trial
-		side_effects?:side_effects]],
-	side_effects = "moves:caused_move[] move_count:uint leader_changes:uint complete:bool",
+		side_effects?:side_effects check?:random_check +parameter_origins]],
+	random_check = "clusters:uint complete:bool failure?",
+	side_effects = "moves:caused_move[] move_count:uint leader_changes:uint complete:bool effects:reason[]",
 	caused_move = "topic partition:uint from? to bytes?:number reason? is_shard?:bool",
 	view_page = "view?:any{} next_page_token? policies?:any{} worker_page_tokens?:string[]",
 	fault_trial = "members:fault_verdicts[] untried:uint",
@@ -194,7 +208,7 @@ return {
 		repeated?:uint topic? reason intents:decision_intent[] left_out?:uint has_view:bool saw?:any{}
 		logs?:string[] summary?]],
 	policy_intent = [[topic? partition?:int from? to? abort?:bool leader? member? dead?:bool remove?:bool
-		replicas?:string[] reason? goal? rule? measure? for_s?:number floor?:uint]],
+		replicas?:string[] reason? goal? rule? measure? for_s?:number floor?:uint owner?]],
 	decision_intent = "+policy_intent outcome code? index?:uint",
 	topic_explanation = "index:uint partitions:explanation[]",
 	partition_explanation = "topic_explanation",
@@ -244,7 +258,7 @@ return {
 	user = "@user",
 	user_list = "user[]",
 	token = "id username note? created_by created_at_ms:uint expires_at_ms?:uint expired:bool",
-	login = "member live:bool username token_id? expires_at_ms?:uint problem?",
+	login = "member live:bool username token_id? expires_at_ms?:uint problem? topics?:string[]",
 	login_list = "logins:login[]",
 	new_token = "+token token",
 	token_list = "tokens:token[] next_page_token",
@@ -269,12 +283,12 @@ return {
 	map_member = [[id kind:(server,broker,worker) site condition:condition leaders:uint replicas:uint arriving?:uint
 		leaving?:uint chosen?:uint stats?:number{}]],
 	map_partition = [[topic partition:uint leader condition:condition replicas:(in_sync,behind,down,arriving,leaving){}
-		stats?:number{}]],
+		stateless?:bool stats?:number{}]],
 	cluster_health = [[status:(healthy,degraded,critical) node cluster_id leader stale:bool reasons:health_reason[]
 		quorum:quorum servers:server_health[] members:member_health partitions:partition_health without?:stop_check]],
 	health_reason = "code severity:(critical,degraded,notice) message server? scope? remedy?",
 	quorum = "available:bool voters:uint healthy_voters:uint fault_tolerance:uint",
-	server_health = "id voter:bool http_addr state:(healthy,behind,down,unknown)",
+	server_health = "id voter:bool http_addr state:(healthy,behind,down)",
 	member_health = "alive:uint down:uint",
 	partition_health = "offline:uint under_replicated:uint~ below_min_in_sync:uint~",
 	stop_check = "id safe:bool reasons:health_reason[]",

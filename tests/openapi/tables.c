@@ -128,7 +128,6 @@ static void put_operation(const struct svc_operation *op)
 	FLAG(IDEM_KEY);
 	FLAG(SESSION);
 	FLAG(LUA);
-	FLAG(FORMAT);
 	array("params");
 	for (size_t i = 0; op->params[i]; i++)
 		put_param(op->params[i]);

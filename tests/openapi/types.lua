@@ -141,7 +141,7 @@ return function(tables)
 		return { ["$ref"] = "#/components/schemas/" .. text }
 	end
 
-	add_fields(defined.settings, "+write_warnings")
+	add_fields(defined.settings, "from_placement?:string[] +write_warnings")
 	describe_fields(defined.settings, "settings")
 	return types
 end

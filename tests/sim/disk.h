@@ -14,7 +14,6 @@
 #ifndef SIM_DISK_H
 #define SIM_DISK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/rand.h"

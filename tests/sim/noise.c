@@ -36,6 +36,19 @@ static uint64_t draw(uint64_t n)
 	return rand_below(&noise.rand, n);
 }
 
+static bool steers_control(enum command_type type)
+{
+	static const enum command_type types[] = { CMD_SETTING,         CMD_CONTROL_PAUSE, CMD_POLICY_RETURN,
+		                                   CMD_POLICY_RETURN_4, CMD_POLICY_PUSH,   CMD_POLICY_PUSH_2,
+		                                   CMD_POLICY_PUSH_4,   CMD_POLICY_PUSH_5, CMD_POLICY_PUSH_7,
+		                                   CMD_POLICY_PUSH_8 };
+	for (size_t i = 0; i < ARRAY_LEN(types); i++) {
+		if (type == types[i])
+			return true;
+	}
+	return false;
+}
+
 /* What steers the control plane would keep it from what is asked of it. What makes a server of a member holds newer
  * entry types back for as long as it is there: not while the cluster is to converge. */
 static bool is_unwanted(enum command_type type)
@@ -47,8 +60,7 @@ static bool is_unwanted(enum command_type type)
 		return fsm_applied_index(w.nodes[noise.node].node->fsm) < DICE_NUMBER_MAX;
 	if (w.healing && (type == CMD_MEMBER_JOIN || type == CMD_MEMBER_EXTRA))
 		return true;
-	return w.plan.service && (type == CMD_SETTING || type == CMD_POLICY_PUSH || type == CMD_POLICY_PUSH_2 ||
-	                          type == CMD_POLICY_RETURN || type == CMD_CONTROL_PAUSE);
+	return w.plan.service && steers_control(type);
 }
 
 /* As the operator does of a server that holds newer entry types back and is gone. */

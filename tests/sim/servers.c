@@ -139,17 +139,17 @@ static void on_down(int node)
 
 static const struct sim_known_fault faults[] = {
 	{ "vote-not-persisted", 2 },       { "term-and-vote-in-two-writes", 5 },
-	{ "commit-older-term", 4 },        { "no-log-matching", 6 },
-	{ "no-up-to-date-check", 6 },      { "apply-beyond-durable", 17 },
-	{ "applied-ahead-of-effects", 3 }, { "ack-before-sync", 5 },
+	{ "commit-older-term", 4 },        { "no-log-matching", 37 },
+	{ "no-up-to-date-check", 16 },     { "apply-beyond-durable", 14 },
+	{ "applied-ahead-of-effects", 8 }, { "ack-before-sync", 5 },
 	{ "ack-before-durable", 5 },       { "stale-completion-taken", 13 },
-	{ "no-check-quorum", 9 },          { "conf-only-from-commit", 1 },
-	{ "truncated-conf-kept", 11 },     { "torn-tail-accepted", 87 },
-	{ "damage-cut-off", 109 },         { "refusal-leaves-effects", 3 },
-	{ "prevote-counted-as-vote", 1 },  { "read-before-noop", 29 },
+	{ "no-check-quorum", 12 },         { "conf-only-from-commit", 1 },
+	{ "truncated-conf-kept", 36 },     { "torn-tail-accepted", 4 },
+	{ "damage-cut-off", 24 },          { "refusal-leaves-effects", 3 },
+	{ "prevote-counted-as-vote", 1 },  { "read-before-noop", 8 },
 	{ "read-without-round", 1 },       { "wiped-voter-counted", 12 },
-	{ "vote-before-durable", 6 },      { "append-under-old-term", 3 },
-	{ "snapshot-wrong-index", 57 },    { "snapshot-renamed-before-sync", 13 },
+	{ "vote-before-durable", 10 },     { "append-under-old-term", 4 },
+	{ "snapshot-wrong-index", 57 },    { "snapshot-renamed-before-sync", 16 },
 	{ "segment-name-not-synced", 5 },
 };
 

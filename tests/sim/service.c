@@ -7,6 +7,7 @@
 #include "model/commands.h"
 #include "service/hooks.h"
 #include "sim.h"
+#include "trial/policy_try.h"
 
 #define SLOTS 64
 #define MOVES_MAX 4
@@ -83,6 +84,7 @@ void service_start(int node)
 	    .flags = flags,
 	    .log_ends = svc_shared_log_ends(s->shared),
 	    .reports = svc_shared_reports(s->shared),
+	    .serve_trial = policy_try_turn,
 	});
 }
 

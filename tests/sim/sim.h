@@ -19,7 +19,6 @@
 #ifndef SIM_SIM_H
 #define SIM_SIM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/entry.h"
@@ -164,7 +163,7 @@ bool world_wait(bool (*done)(void), uint64_t limit_ms); /* false: the time ran o
 /* One line of the trace: hashed always, printed when verbose. */
 void world_trace(const char *fmt, ...) PRINTF_LIKE(1, 2);
 /* A rule is broken: the run ends with this sentence. Does not return to the event. */
-_Noreturn void world_fail(const char *fmt, ...) PRINTF_LIKE(1, 2);
+[[noreturn]] void world_fail(const char *fmt, ...) PRINTF_LIKE(1, 2);
 uint64_t world_draw(uint64_t n); /* uniform in 0..n-1 */
 void world_pass(uint64_t us);    /* everything goes on for so long, from inside an event */
 struct sim_node *world_find(const char *name);

@@ -11,7 +11,6 @@
 #ifndef TESTS_SUPPORT_COMMAND_RANDOM_H
 #define TESTS_SUPPORT_COMMAND_RANDOM_H
 
-#include <stdalign.h>
 #include <stdint.h>
 #include <string.h>
 
@@ -331,7 +330,7 @@ static inline struct str_map dice_map(struct command_dice *d, const struct field
 		items[0] =
 		    (struct str_pair){ DICE_WORD(d, "min_in_sync", "replica_lag", "replicas", "replicas", "nothing"),
 			               DICE_WORD(d, "1", "2", "3", "0") };
-		items[1] = (struct str_pair){ DICE_WORD(d, "stateless", "unclean", "write_without_lease"),
+		items[1] = (struct str_pair){ DICE_WORD(d, "stateless", "stopped", "unclean", "write_without_lease"),
 			                      DICE_WORD(d, "true", "false", "false") };
 		return (struct str_map){ items, 1 + dice_roll(d, 2) };
 	}

@@ -7,11 +7,13 @@
 #include "tests/support/service_world.h"
 
 #include "control/control.h"
+#include "fsm/formats.h"
 #include "fsm/members/members.h"
 #include "fsm/reader.h"
 #include "fsm/settings.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
+#include "trial/policy_try.h"
 
 #define ID1 "1111111111111111"
 
@@ -33,6 +35,12 @@ void node_on_leadership(struct node *n, void (*fn)(void *arg, raft_term term), v
 bool node_holds_office(const struct node_status *s, raft_index applied, raft_term term)
 {
 	return term != 0 && s->role == RAFT_LEADER && s->term == term && s->term_start != 0 && applied >= s->term_start;
+}
+
+void node_set_policies_loaded(struct node *n, raft_term term)
+{
+	(void)n;
+	(void)term;
 }
 
 void node_set_policies(struct node *n, uint64_t digest)
@@ -156,6 +164,8 @@ static UNUSED void brake(const char *kind, bool paused)
 static UNUSED int setup(void **state)
 {
 	world_setup(state);
+	/* As on a server, where the controllers' entries wait for this one. */
+	assert_int_equal(apply_command(fsm_formats[FSM_FORMAT_NEWEST].migrate_type, &(struct cmd_migrate){ 1024 }), 0);
 	fsm_reader_init(&reader, world.fsm);
 	now = clock_mono_ms();
 	pushed = 0;
@@ -165,6 +175,7 @@ static UNUSED int setup(void **state)
 	control = control_new(&(struct control_options){ .node = &world,
 	                                                 .log_ends = svc_shared_log_ends(world.shared),
 	                                                 .reports = svc_shared_reports(world.shared),
+	                                                 .serve_trial = policy_try_turn,
 	                                                 .flags = flags });
 	return 0;
 }

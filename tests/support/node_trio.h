@@ -14,7 +14,7 @@ static inline bool all_registered(struct world *w)
 	for (size_t i = 0; i < w->count; i++) {
 		if (!w->nodes[i].node)
 			continue;
-		/* A new cluster proposes one migration for each format, which would race with the test. */
+		/* A later migration would race with the test. */
 		const bool migrates = world_status(w, i).cluster_min_type == COMMAND_MAX &&
 		                      fsm_migrated_format(node_fsm(w->nodes[i].node)) < FSM_FORMAT_NEWEST;
 		if (!world_status(w, i).registered || migrates)

@@ -9,7 +9,6 @@
 #include <inttypes.h>
 #include <setjmp.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -621,11 +620,11 @@ static inline int world_teardown(void **state)
 	return 0;
 }
 
-/* The only node, until it leads. */
+/* The only node, until it leads and writes no longer wait for its first migration. */
 static inline void world_start_leader(struct world *w)
 {
 	world_start(w, 0);
-	world_until(w, node_is_leader(w->nodes[0].node));
+	world_until(w, node_is_leader(w->nodes[0].node) && world_status(w, 0).registered);
 }
 
 #endif /* TESTS_SUPPORT_NODE_WORLD_H */

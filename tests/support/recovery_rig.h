@@ -25,7 +25,7 @@ static UNUSED void restart_in_release(struct rig *r, enum fsm_format format)
 	rig_open(r);
 }
 
-/* A hold in this rig follows fsm/recovery/legacy.h. */
+/* A hold in this rig follows fsm/retired/holds.h. */
 static UNUSED int legacy_setup(void **state)
 {
 	rig_setup(state);

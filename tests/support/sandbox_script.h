@@ -2,7 +2,7 @@
 #ifndef TESTS_SUPPORT_SANDBOX_SCRIPT_H
 #define TESTS_SUPPORT_SANDBOX_SCRIPT_H
 
-#include "control/sandbox/sandbox.h"
+#include "sandbox/sandbox.h"
 
 struct script {
 	const char *name;

@@ -3,7 +3,6 @@
 #ifndef TESTS_SUPPORT_SCALED_H
 #define TESTS_SUPPORT_SCALED_H
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -133,7 +133,7 @@ bool node_is_leader(const struct node *n)
 	return n->status.role == RAFT_LEADER;
 }
 
-bool node_yields_to_brokers(const struct node *n, struct str id)
+bool node_vacates_for_brokers(const struct node *n, struct str id)
 {
 	(void)n;
 	(void)id;

@@ -11,24 +11,10 @@
 
 static unsigned sequence;
 
-static inline void migrate_to(enum fsm_format format)
-{
-	for (enum fsm_format f = FSM_FORMAT_3; f <= format; f++)
-		assert_int_equal(apply_command(fsm_formats[f].migrate_type, &(struct cmd_migrate){ 1024 }), 0);
-}
-
 static inline void create_fleet(const char *broker_fields, const char *topic_fields)
 {
 	world.stamps_follow_clock = true;
-	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
-	/* CMD_TOPIC_OPTIONS would start format 6, and the test chooses the format. */
-	const struct node_status status = world.status;
-	if (status.blocker_count == 0 && fsm_migrated_format(world.fsm) < FSM_FORMAT_6)
-		world_hold_back(CMD_TOPIC_OPTIONS - 1);
 	begin(broker_fields, topic_fields);
-	world.status.blocker_count = status.blocker_count;
-	world.status.cluster_min_type = status.cluster_min_type;
-	world.version++;
 }
 
 static inline void start(const char *broker_fields, const char *topic_fields)

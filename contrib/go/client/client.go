@@ -11,9 +11,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -31,6 +33,7 @@ const (
 // Config names a cluster and the credentials for it. [ConfigFromEnv] reads one from the environment.
 type Config struct {
 	// URLs are the servers, such as "https://n1:7942". List them all: the client moves on when one fails.
+	// An address without a scheme means HTTPS if CAFile or HTTPClient names a CA, and otherwise HTTP.
 	URLs []string
 	// TokenFile holds a bearer token. It is read for every request, so the token can be rotated.
 	TokenFile string
@@ -41,7 +44,8 @@ type Config struct {
 	// CAFile holds the PEM certificates to trust in place of the system's. It is read for every request, so the CA
 	// can be rotated.
 	CAFile string
-	// HTTPClient, if set, supplies the transport, as for a proxy, client certificates or tracing. It excludes CAFile.
+	// HTTPClient, if set, supplies the transport, as for client certificates or tracing. It excludes CAFile, and
+	// chooses the proxy. Without it, the client obeys the same proxy variables as the veena command.
 	// Its Timeout and CheckRedirect are not used. An [http.Transport] is cloned, so that each Client has its own
 	// connections, with the built-in timeouts and HTTP/1.1. Any other transport must pass the request's context on. It
 	// gets 4 seconds to connect, its connection is closed after a timeout, and it resolves names and chooses proxies by
@@ -49,6 +53,19 @@ type Config struct {
 	HTTPClient *http.Client
 	// DisableLearning keeps a broker or worker to URLs. By default, it also uses the servers that veena lists.
 	DisableLearning bool
+}
+
+// defaultScheme is for an address without one. Credentials must not travel in clear to a server that has a certificate.
+func (config Config) defaultScheme() string {
+	hasCA := config.CAFile != ""
+	if config.HTTPClient != nil {
+		transport, isStandard := config.HTTPClient.Transport.(*http.Transport)
+		hasCA = isStandard && transport.TLSClientConfig != nil && transport.TLSClientConfig.RootCAs != nil
+	}
+	if hasCA {
+		return "https://"
+	}
+	return "http://"
 }
 
 // A Client is safe for concurrent use.
@@ -78,10 +95,13 @@ func New(config Config) (*Client, error) {
 	} else if config.HTTPClient != nil && config.CAFile != "" {
 		return nil, errors.New("veena: set CAFile or HTTPClient, not both")
 	}
-	config.URLs = append([]string(nil), config.URLs...)
+	config.URLs = slices.Clone(config.URLs)
 	var hosts []string
 	for i, text := range config.URLs {
 		config.URLs[i] = strings.TrimRight(strings.TrimSpace(text), "/")
+		if !strings.Contains(text, "://") {
+			config.URLs[i] = config.defaultScheme() + config.URLs[i]
+		}
 		u, err := url.Parse(config.URLs[i])
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 			return nil, fmt.Errorf("veena: %q is not a server URL such as https://n1:7942", text)
@@ -129,8 +149,7 @@ func (e *Error) Is(target error) bool {
 
 // Code returns the code of the [Error] that err wraps, or "".
 func Code(err error) string {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
 	}
 	return ""
@@ -190,9 +209,7 @@ func (c *Client) send(ctx context.Context, t target, r Request) (*http.Response,
 	if err != nil {
 		return nil, err
 	}
-	for name, values := range r.Header {
-		request.Header[name] = values
-	}
+	maps.Copy(request.Header, r.Header)
 	request.Header.Set("Content-Type", "application/json")
 	if err := c.authorize(request); err != nil {
 		return nil, err
@@ -207,7 +224,7 @@ func (c *Client) send(ctx context.Context, t target, r Request) (*http.Response,
 	}
 	response, err := sender.Do(request)
 	if err != nil {
-		return nil, err
+		return nil, noteProxy(err, sender, request)
 	}
 	isVeena := response.Header.Get("X-Veena-Node") != ""
 	if isVeena && response.StatusCode < 300 {
@@ -216,7 +233,8 @@ func (c *Client) send(ctx context.Context, t target, r Request) (*http.Response,
 	defer response.Body.Close()
 	e := &Error{Status: response.StatusCode}
 	if !isVeena || json.NewDecoder(io.LimitReader(response.Body, maxBodyBytes)).Decode(e) != nil {
-		return nil, fmt.Errorf("%s: HTTP status %d is not a response of veena", request.URL.Host, e.Status)
+		err := fmt.Errorf("%s: HTTP status %d is not a response of veena", request.URL.Host, e.Status)
+		return nil, noteProxy(err, sender, request)
 	}
 	seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
 	e.RetryAfter = time.Duration(seconds) * time.Second

@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 	"net"
-	"sort"
+	"slices"
 	"sync"
 	"time"
 )
@@ -76,9 +76,9 @@ func (d *Dialer) lookUp(host string, name *hostName) {
 
 // ordered returns a copy of the addresses, in the order to try.
 func (n *hostName) ordered() []string {
-	addrs := append([]string(nil), n.addrs...)
-	sort.SliceStable(addrs, func(i, j int) bool { return n.failed[addrs[i]].Before(n.failed[addrs[j]]) })
-	return addrs
+	return slices.SortedStableFunc(slices.Values(n.addrs), func(a, b string) int {
+		return n.failed[a].Compare(n.failed[b])
+	})
 }
 
 // known returns the addresses of a host name without a lookup, in the order to try.

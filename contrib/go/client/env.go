@@ -26,11 +26,6 @@ func ConfigFromEnv() (Config, error) {
 	if urls, isSet := os.LookupEnv("VEENA_URL"); isSet {
 		config.URLs = strings.Fields(strings.ReplaceAll(urls, ",", " "))
 	}
-	for i, url := range config.URLs {
-		if !strings.Contains(url, "://") {
-			config.URLs[i] = "http://" + url
-		}
-	}
 	switch os.Getenv("VEENA_LEARN_SERVERS") {
 	case "", "on":
 	case "off":
@@ -54,7 +49,7 @@ func readPassword(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for _, line := range strings.Split(strings.TrimPrefix(string(text), "\uFEFF"), "\n") {
+	for line := range strings.SplitSeq(strings.TrimPrefix(string(text), "\uFEFF"), "\n") {
 		if strings.TrimSpace(line) != "" {
 			return strings.TrimSuffix(line, "\r"), nil
 		}

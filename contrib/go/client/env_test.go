@@ -1,6 +1,8 @@
 package client
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -26,12 +28,24 @@ func TestConfigFromEnv(t *testing.T) {
 	} {
 		t.Setenv(step.name, step.value)
 		config, err := ConfigFromEnv()
-		if err != nil || config.CAFile != "ca.pem" || !reflect.DeepEqual(config.URLs, []string{"https://n1:1", "http://n2:2"}) {
+		if err != nil || config.CAFile != "ca.pem" || !reflect.DeepEqual(config.URLs, []string{"https://n1:1", "n2:2"}) {
 			t.Fatal(config, err)
 		}
 		request := &http.Request{Header: http.Header{}}
 		if err := (&Client{config: config}).authorize(request); err != nil || request.Header.Get("Authorization") != step.header {
 			t.Fatal(step.name, request.Header, err)
+		}
+	}
+}
+
+func TestDefaultSchemeFollowsAnOwnTransport(t *testing.T) {
+	for want, transport := range map[string]*http.Transport{
+		"http://127.0.0.1:1":  {},
+		"https://127.0.0.1:1": {TLSClientConfig: &tls.Config{RootCAs: x509.NewCertPool()}},
+	} {
+		c, err := New(Config{URLs: []string{"127.0.0.1:1"}, HTTPClient: &http.Client{Transport: transport}})
+		if err != nil || c.config.URLs[0] != want {
+			t.Fatal(want, c, err)
 		}
 	}
 }

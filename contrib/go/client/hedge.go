@@ -12,13 +12,6 @@ import (
 
 const hedgedSends = 6 // within one timeout
 
-// detached has the values of a context, but does not end with it.
-type detached struct{ context.Context }
-
-func (detached) Deadline() (time.Time, bool) { return time.Time{}, false }
-func (detached) Done() <-chan struct{}       { return nil }
-func (detached) Err() error                  { return nil }
-
 // mayBeBalanced reports whether the address in use may be a load balancer's.
 func (c *Client) mayBeBalanced() bool {
 	c.mu.Lock()
@@ -38,7 +31,7 @@ func (c *Client) doHedged(ctx context.Context, timeout time.Duration, r Request,
 	}
 	succeeded, failed := make(chan json.RawMessage, hedgedSends), make(chan error, 1)
 	send := func(isOriginal bool) {
-		own, cancel := context.WithTimeout(detached{ctx}, timeout)
+		own, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 		defer cancel()
 		var response json.RawMessage
 		if err := c.doOnce(own, r, &response); err == nil {

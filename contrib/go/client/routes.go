@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -47,7 +48,7 @@ var (
 
 // addUnchanged completes a table that has only the routes of a patch.
 func (t *Table) addUnchanged(old *Table) error {
-	routes := append([]Route(nil), old.Routes...)
+	routes := slices.Clone(old.Routes)
 	for _, route := range t.Routes {
 		if t.TopicID != old.TopicID || route.Partition < 0 || route.Partition >= len(routes) {
 			return errBadPatch
@@ -84,11 +85,7 @@ func (r *Routes) apply(event Event) error {
 // streamRoutes follows one stream to its end.
 func (c *Client) streamRoutes(ctx context.Context, topic string, routes *Routes) error {
 	path := topicPath(topic) + "/routes/watch"
-	err := c.watch(ctx, Request{Path: path, Query: url.Values{"changes": {"true"}}}, routesSilence, routes.apply)
-	if Code(err) == "bad_parameter" { // A server before 0.5.0 sends only whole tables.
-		return c.Watch(ctx, Request{Path: path}, routes.apply)
-	}
-	return err
+	return c.watch(ctx, Request{Path: path, Query: url.Values{"changes": {"true"}}}, routesSilence, routes.apply)
 }
 
 // WatchRoutes returns once it has the topic's routes, and keeps them current until ctx ends.

@@ -34,7 +34,6 @@ func TestRoutesReachTheLastTable(t *testing.T) {
 	const changes = "changes=true"
 	for name, servers := range map[string][]http.HandlerFunc{
 		"patch":         {routesServer(changes, firstTable, fmt.Sprintf(patchLine, 1))},
-		"older server":  {routesServer("", firstTable, lastTable)},
 		"bad patch":     {routesServer(changes, firstTable, fmt.Sprintf(patchLine, 2)), routesServer(changes, lastTable)},
 		"silent server": {routesServer(changes, firstTable), routesServer(changes, lastTable)},
 	} {

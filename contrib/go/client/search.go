@@ -53,9 +53,7 @@ func (c *Client) listCandidates(failedURL string, learned []string) []*candidate
 			} else if at < 0 {
 				delay = learnedDelay
 			}
-			if delay < shortest {
-				shortest = delay
-			}
+			shortest = min(shortest, delay)
 			candidates = append(candidates, &candidate{url: url, ip: ip, at: at, due: now.Add(delay)})
 		}
 	}

@@ -69,7 +69,7 @@ func (c *Client) describeConfigured() (addrs map[string]bool, scheme string, use
 // learn takes the response to a registration or heartbeat.
 func (c *Client) learn(header http.Header, body []byte) {
 	var response struct {
-		Servers []string `json:"servers"` // Older servers do not send it.
+		Servers []string `json:"servers"`
 	}
 	hasList := json.Unmarshal(body, &response) == nil && response.Servers != nil
 	c.mu.Lock()

@@ -2,7 +2,7 @@ package client
 
 import "testing"
 
-// These vectors are in docs/reference/worker-clients.md, and must never change.
+// These vectors must never change. docs/http-api.md shows some of them.
 func TestShardOf(t *testing.T) {
 	for key, want := range map[string][3]int{
 		"":          {0, 0, 0},
@@ -23,7 +23,7 @@ func TestRouteOf(t *testing.T) {
 	if _, ok := table.RouteOf([]byte("a")); ok {
 		t.Error("a deleted topic has a route")
 	}
-	for i := 0; i < 12; i++ {
+	for i := range 12 {
 		table.Routes = append(table.Routes, Route{Partition: i})
 	}
 	if route, ok := table.RouteOf([]byte("a")); !ok || route.Partition != 3 {

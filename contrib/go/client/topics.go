@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"crypto/rand"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -40,14 +39,10 @@ func (c *Client) Retry(ctx context.Context, r Request, result any) error {
 	ctx, cancel := context.WithTimeout(ctx, retryLimit)
 	defer cancel()
 	if r.Method != "" && r.Method != http.MethodGet && r.Header.Get("Idempotency-Key") == "" {
-		var key [16]byte
-		if _, err := rand.Read(key[:]); err != nil {
-			return fmt.Errorf("veena: create an idempotency key: %w", err)
-		}
 		if r.Header = r.Header.Clone(); r.Header == nil {
 			r.Header = http.Header{}
 		}
-		r.Header.Set("Idempotency-Key", hex.EncodeToString(key[:]))
+		r.Header.Set("Idempotency-Key", rand.Text())
 	}
 	for backoff := firstBackoff; ; backoff *= 2 {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
@@ -58,9 +53,7 @@ func (c *Client) Retry(ctx context.Context, r Request, result any) error {
 			e.Status < 500 && e.Status != http.StatusTooManyRequests && e.Code != "idempotency_in_progress" {
 			return err
 		}
-		if backoff > maxBackoff {
-			backoff = maxBackoff
-		}
+		backoff = min(backoff, maxBackoff)
 		if !sleep(ctx, backoff+e.RetryAfter) {
 			return fmt.Errorf("%w; the outcome is unknown, and the last attempt failed with: %v", ctx.Err(), err)
 		}

@@ -16,7 +16,7 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 
 func (c *Client) newHTTPClient(config *tls.Config) *http.Client {
 	client := &http.Client{
-		Transport:     &http.Transport{TLSClientConfig: config.Clone()},
+		Transport:     &http.Transport{TLSClientConfig: config.Clone(), Proxy: proxyFromEnv},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	if own := c.config.HTTPClient; own != nil {
@@ -100,8 +100,7 @@ func (c *Client) withKnownAddresses(own dialFunc) dialFunc {
 		first, cancel := context.WithTimeout(ctx, connectTimeout)
 		defer cancel()
 		conn, err := own(first, network, address)
-		var failedLookup *net.DNSError
-		if errors.As(err, &failedLookup) {
+		if _, ok := errors.AsType[*net.DNSError](err); ok {
 			return c.dialer.dialWith(ctx, own, network, address)
 		}
 		return conn, err

@@ -44,7 +44,7 @@ func (m *Member) Disconnected(follower string) {
 func (m *Member) accuse(ctx context.Context, s *status, awaited map[string]time.Duration) {
 	var ids []string
 	for id, lag := range awaited {
-		c, limit := m.contacts.find(id), atLeast(s.lease/4, 750*time.Millisecond)
+		c, limit := m.contacts.find(id), max(s.lease/4, 750*time.Millisecond)
 		isSilent := lag >= limit && clock()-time.Duration(c.fetchedAt.Load()) >= limit
 		if (isSilent || c.isLost.Load()) && len(ids) < maxItems && c.accused.CompareAndSwap(false, true) {
 			ids = append(ids, id)
@@ -58,11 +58,4 @@ func (m *Member) accuse(ctx context.Context, s *status, awaited map[string]time.
 			m.contacts.find(id).accused.Store(false)
 		}
 	}
-}
-
-func atLeast(d, least time.Duration) time.Duration {
-	if d < least {
-		return least
-	}
-	return d
 }

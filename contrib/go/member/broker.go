@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -168,11 +169,11 @@ type Position struct {
 // and its own EndOf the returned epoch, and asks again.
 func (p Position) EndOf(epoch uint64) (uint64, int64) {
 	end := p.End
-	for i := len(p.Runs) - 1; i >= 0; i-- {
-		if p.Runs[i].Epoch <= epoch {
-			return p.Runs[i].Epoch, end
+	for _, run := range slices.Backward(p.Runs) {
+		if run.Epoch <= epoch {
+			return run.Epoch, end
 		}
-		end = p.Runs[i].Start
+		end = run.Start
 	}
 	return 0, end
 }

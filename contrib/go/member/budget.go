@@ -127,10 +127,7 @@ func (c *pacedCopy) received(b *copyBudget, now time.Duration, bytes, backlog in
 	}
 	written, wasCatchingUp := backlog+bytes-c.backlog, c.backlog > c.lowest
 	if c.backlog = backlog; backlog < c.lowest {
-		gain := c.lowest - backlog
-		if gain > bytes {
-			gain = bytes // Retention at the source has removed the rest.
-		}
+		gain := min(c.lowest-backlog, bytes) // Retention at the source has removed any more than that.
 		c.lowest, c.turn, c.gainedAt, c.inflow = backlog, b.charge(now, gain), now, 0
 	} else if wasCatchingUp && written > 0 {
 		c.inflow = written

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"math"
 	"testing"
 	"time"
@@ -40,10 +41,10 @@ type simBroker struct {
 
 func newSimBroker(rate float64, count int, like simCopy) *simBroker {
 	s := &simBroker{budget: copyBudget{rate: rate, maxWait: testHeartbeat}}
-	setDefault(&like.record, kB)
-	setDefault(&like.batch, mB)
-	setDefault(&like.roundTrip, 2*time.Millisecond)
-	for i := 0; i < count; i++ {
+	like.record = cmp.Or(like.record, kB)
+	like.batch = cmp.Or(like.batch, mB)
+	like.roundTrip = cmp.Or(like.roundTrip, 2*time.Millisecond)
+	for range count {
 		c := like
 		s.copies = append(s.copies, &c)
 	}
@@ -51,10 +52,10 @@ func newSimBroker(rate float64, count int, like simCopy) *simBroker {
 }
 
 func (s *simBroker) respond(c *simCopy) {
-	bytes := atLeast64(c.record, least64(c.requested, c.batch)/c.record*c.record)
-	bytes = least64(bytes, c.backlogAt(s.now))
+	bytes := max(c.record, min(c.requested, c.batch)/c.record*c.record)
+	bytes = min(bytes, c.backlogAt(s.now))
 	c.copied, c.requested = c.copied+bytes, 0
-	c.longestPause, c.advancedAt = atLeast(c.longestPause, s.now-c.advancedAt), s.now
+	c.longestPause, c.advancedAt = max(c.longestPause, s.now-c.advancedAt), s.now
 	if c.received(&s.budget, s.now, bytes, c.backlogAt(s.now)); c.backlogAt(s.now) == 0 {
 		c.endedAt = s.now
 	}
@@ -88,7 +89,7 @@ func (s *simBroker) backlog() (total int64) {
 // lowestBacklog runs for a while, since the backlog grows between turns.
 func (s *simBroker) lowestBacklog(d time.Duration) int64 {
 	lowest := s.backlog()
-	for end := s.now + d; s.now < end; lowest = least64(lowest, s.backlog()) {
+	for end := s.now + d; s.now < end; lowest = min(lowest, s.backlog()) {
 		s.run(time.Millisecond)
 	}
 	return lowest
@@ -102,15 +103,6 @@ func (s *simBroker) expectRate(t *testing.T, d time.Duration, want float64) {
 		t.Fatalf("the backlog shrank by %.0f bytes a second, not by %.0f", got, want)
 	}
 }
-
-func least64(a, b int64) int64 {
-	if a < b {
-		return a
-	}
-	return b
-}
-
-func atLeast64(a, b int64) int64 { return a + b - least64(a, b) }
 
 func TestBacklogShrinksAtTheRate(t *testing.T) {
 	for name, test := range map[string]struct {
@@ -167,7 +159,7 @@ func TestAFollowerThatWritesWaitForIsNotLimited(t *testing.T) {
 				a.Replicas = append(a.Replicas, replica{ID: "c", InSync: true})
 			}
 			s := newSimBroker(mB, 2, simCopy{size: 300 * mB, writeRate: writeRate})
-			c, leader, wasAwaited := s.copies[0], newReplicas("a", true, 0, a, 0), false
+			c, leader, wasAwaited := s.copies[0], newReplicas("a", 0, a, 0), false
 			c.joinLag, leader.followers["b"].wasSetAside = kindOfCopy("b", leaderConfig{assignment: a}).joinLag, wasSetAside
 			c.isWaitedFor = func(now time.Duration) bool {
 				leader.appended(now, c.copied+c.backlogAt(now))
@@ -187,8 +179,8 @@ func TestAFollowerThatWritesWaitForIsNotLimited(t *testing.T) {
 func TestManySmallCopiesKeepTheRate(t *testing.T) {
 	const size, count = mB / 2, 200
 	s := newSimBroker(mB, 0, simCopy{})
-	for i := 0; i < count; i++ {
-		s.copies = newSimBroker(0, 1, simCopy{size: size, pacedCopy: pacedCopy{joinLag: usualJoinLag}}).copies
+	for range count {
+		s.copies = newSimBroker(0, 1, simCopy{size: size, joinLag: usualJoinLag}).copies
 		for s.copies[0].endedAt == 0 {
 			s.run(time.Millisecond)
 		}

@@ -1,9 +1,11 @@
 package member
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"sort"
+	"maps"
+	"slices"
 	"time"
 
 	"veena/client"
@@ -241,7 +243,7 @@ func (c *core) onResponse(now time.Duration, e responded) {
 		c.session, c.leaseUntil, c.nextSend = terms{}, 0, now
 	case errors.Is(e.err, errStorePending):
 		c.nextSend = now + time.Second
-	case code == "member_removed" || errors.Is(e.err, errOldServers):
+	case code == "member_removed":
 		c.nextSend = now + removedDelay
 	default:
 		c.nextSend = now + retryDelay
@@ -384,15 +386,12 @@ func (c *core) known() []Partition {
 			all = append(all, p)
 		}
 	}
-	sort.Slice(all, func(i, j int) bool { return all[i].less(all[j]) })
+	slices.SortFunc(all, Partition.compare)
 	return all
 }
 
-func (p Partition) less(q Partition) bool {
-	if p.Topic != q.Topic {
-		return p.Topic < q.Topic
-	}
-	return p.Number < q.Number || p.Number == q.Number && p.TopicID < q.TopicID
+func (p Partition) compare(q Partition) int {
+	return cmp.Or(cmp.Compare(p.Topic, q.Topic), cmp.Compare(p.Number, q.Number), cmp.Compare(p.TopicID, q.TopicID))
 }
 
 func (c *core) termOf(p Partition) term {
@@ -494,16 +493,16 @@ func (c *core) setFault(f fault) {
 
 // faultList returns all faults, those of leaders first.
 func (c *core) faultList() []fault {
-	list := make([]fault, 0, len(c.faults))
-	for _, f := range c.faults {
-		list = append(list, f)
-	}
-	sort.Slice(list, func(i, j int) bool {
-		p, q := list[i].Partition, list[j].Partition
+	list := slices.AppendSeq(make([]fault, 0, len(c.faults)), maps.Values(c.faults))
+	slices.SortFunc(list, func(a, b fault) int {
+		p, q := a.Partition, b.Partition
 		if leads := c.assignments[p].Owner == c.id; leads != (c.assignments[q].Owner == c.id) {
-			return leads
+			if leads {
+				return -1
+			}
+			return 1
 		}
-		return p.less(q)
+		return p.compare(q)
 	})
 	return list
 }

@@ -143,7 +143,7 @@ func TestLeaveWaitsForJobsAndHeartbeats(t *testing.T) {
 
 func TestEveryFaultIsSent(t *testing.T) {
 	c := leading(t)
-	for i := 0; i < maxItems; i++ {
+	for i := range maxItems {
 		p := testPartition
 		p.Topic = strings.Repeat("x", i+2)
 		c.setFault(fault{Partition: p, State: stateFailed})
@@ -158,7 +158,7 @@ func TestFaultsAreSentOnChangeUntilAccepted(t *testing.T) {
 	c := leading(t)
 	failed := faultSeen{fault{Partition: testPartition, State: stateFailed}}
 	c.expect(failed, "sendFaults")
-	c.expect(faultsSent{errOldServers}, "")
+	c.expect(faultsSent{errStorePending}, "")
 	c.now += retryDelay
 	if sent := c.expect(failed, "sendFaults")[0].(sendFaults); sent.sequence != 2 || len(sent.faults) != 1 {
 		t.Fatal(sent)
@@ -173,10 +173,10 @@ func TestFaultsAreSentOnChangeUntilAccepted(t *testing.T) {
 // Whatever happens, a partition's jobs never overlap, none acts on an index that the disk lacks, and none that is still
 // running contradicts the view.
 func TestJobsUnderRandomEvents(t *testing.T) {
-	for seed := int64(0); seed < 200; seed++ {
+	for seed := range int64(200) {
 		c, dice, index := leading(t), rand.New(rand.NewSource(seed)), uint64(10)
 		running, isCancelled, saved := &term{role: roleLead, owner: "b1"}, false, uint64(10)
-		for i := 0; i < 50; i++ {
+		for range 50 {
 			index++
 			var event any = assign(index, []string{"b1", "b2", ""}[dice.Intn(3)])
 			if kind := dice.Intn(4); kind == 0 {

@@ -36,7 +36,7 @@ type identity struct {
 
 // lockDir creates the directory, and locks it until the file is closed.
 func lockDir(path string) (*os.File, error) {
-	if err := os.MkdirAll(path, 0o777); err != nil {
+	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err
 	}
 	dir, err := os.Open(path)
@@ -83,7 +83,7 @@ func replaceFile(dir *os.File, name string, text []byte) error {
 	path := filepath.Join(dir.Name(), name)
 	spare, previous := path+".new", path+".old"
 	recycle(path, previous, spare) // A crash may have interrupted the last save.
-	file, err := os.OpenFile(spare, os.O_WRONLY|os.O_CREATE, 0o666)
+	file, err := os.OpenFile(spare, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func replaceFile(dir *os.File, name string, text []byte) error {
 		return err
 	}
 	if !recycle(path, previous, spare) {
-		_ = os.WriteFile(spare, text, 0o666) // Without a spare, the next save merely needs free space.
+		_ = os.WriteFile(spare, text, 0o600) // Without a spare, the next save merely needs free space.
 	}
 	return dir.Sync()
 }

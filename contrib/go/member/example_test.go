@@ -48,7 +48,7 @@ func ExampleLeader_Write() {
 
 func ExamplePosition_EndOf() {
 	run := func(epoch uint64, start int64) member.Run {
-		return member.Run{Stamp: member.Stamp{Epoch: epoch}, Start: start}
+		return member.Run{Epoch: epoch, Start: start}
 	}
 	leader := member.Position{End: 9, Runs: []member.Run{run(1, 0), run(3, 5)}}
 	follower := member.Position{End: 7, Runs: []member.Run{run(1, 0), run(2, 4)}}

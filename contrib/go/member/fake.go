@@ -45,7 +45,7 @@ func (f *Fake) Lead(p Partition, end int64, followers ...string) *Leader {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	f.ends[slot{p.Topic, p.Number}] = cancel
-	l := f.Member.newLeader(ctx, a, end, terms{Features: []string{"protocol_4"}})
+	l := f.Member.newLeader(ctx, a, end)
 	l.confirm = func(context.Context) (confirmation, error) {
 		if !l.hasLease() {
 			return confirmation{}, errors.New("the fake has no lease")

@@ -137,7 +137,7 @@ func (j *runningJob) resign() {
 		err := j.m.send(ctx, j.m.status.Load().session, j.partition.path("/resign"), nil,
 			object{"topic_id": j.partition.TopicID, "leader_epoch": epoch, "data_lost": true}, nil)
 		if code := client.Code(err); epoch == 0 && (code == "not_replicated" || code == "recovery_hold") {
-			return // Older servers do not record an owner's loss, and during a hold the inventory shows it.
+			return // veena has nothing to record, or the inventory of the hold shows the loss.
 		}
 		if j.m.note("resign "+j.partition.String(), err) == nil {
 			return
@@ -316,7 +316,7 @@ func (j *runningJob) startLeader(ctx context.Context) (bool, error) {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.leader = j.m.newLeader(ctx, j.config.assignment, end, j.session)
+	j.leader = j.m.newLeader(ctx, j.config.assignment, end)
 	j.leader.confirm, j.leader.session, j.leader.readOnly = j.confirm, j.term.session, readOnly
 	j.m.remember(ctx, j.leader)
 	j.configureLeader()

@@ -29,7 +29,7 @@ func TestUnreplicatedLeaderSurvivesDeclinedWritesAndLostData(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		resigned <- r.URL.Path
 		w.Header().Set("X-Veena-Node", "n1")
-		http.Error(w, `{"code":"not_replicated","error":"from an older server"}`, http.StatusConflict)
+		http.Error(w, `{"code":"not_replicated","error":"the partition is not replicated"}`, http.StatusConflict)
 	}))
 	defer server.Close()
 	var err error

@@ -50,10 +50,9 @@ type leadership struct {
 }
 
 // newLeader returns a leadership that ends with ctx.
-func (m *Member) newLeader(ctx context.Context, a assignment, end int64, session terms) *Leader {
+func (m *Member) newLeader(ctx context.Context, a assignment, end int64) *Leader {
 	id := m.config.ID
-	replicas := newReplicas(id, session.accepts("protocol_4"), clock(), a, end)
-	replicas.protocol6 = session.accepts("protocol_6")
+	replicas := newReplicas(id, clock(), a, end)
 	m.counters.leaderships.Add(1)
 	return &Leader{leadership: &leadership{partition: a.Partition, stamp: Stamp{a.LogEpoch, id, a.Replicas == nil},
 		start: end, lease: &m.lease, contacts: &m.contacts, counters: &m.counters, damage: &m.damage, done: ctx.Done(),
@@ -167,7 +166,7 @@ func (l *Leader) appendRecords(ctx context.Context, write func() (int64, error))
 			err = ErrNotLeader
 		} else if err == nil {
 			// During a pause that preceded this leadership, the writes went to another broker.
-			l.writingSince = atLeast(now-l.pauses.justEnded(now), l.startedAt)
+			l.writingSince = max(now-l.pauses.justEnded(now), l.startedAt)
 		}
 	})
 	if err != nil {
@@ -176,7 +175,7 @@ func (l *Leader) appendRecords(ctx context.Context, write func() (int64, error))
 	end, err = write()
 	l.damage.record(l.partition, err)
 	l.update(func(now time.Duration) {
-		l.replicas.writeTime, l.writingSince = atLeast(l.replicas.writeTime, now-l.writingSince), 0
+		l.replicas.writeTime, l.writingSince = max(l.replicas.writeTime, now-l.writingSince), 0
 		if errors.Is(err, ErrDeclined) {
 			end = l.replicas.end
 			return

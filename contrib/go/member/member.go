@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -19,7 +20,8 @@ import (
 const (
 	tickInterval = 50 * time.Millisecond
 	stopTimeout  = 30 * time.Second
-	maxEvents    = 4096 // in the queue, and thus the most changes that can share a flush
+	stopGrace    = 30 * time.Second // after that, for a call of the broker or a registration that has not ended
+	maxEvents    = 4096             // in the queue, and thus the most changes that can share a flush
 )
 
 // A Member runs the member protocol for one broker. Its methods are safe for concurrent use.
@@ -76,9 +78,9 @@ func New(config Config, broker Broker) (*Member, error) {
 	} else if config.Keep < 0 || config.StartTimeout < 0 || config.Near < 0 {
 		return nil, errors.New("member: Keep, StartTimeout and Near must not be negative")
 	}
-	setDefault(&config.Keep, 10*time.Minute)
-	setDefault(&config.StartTimeout, time.Minute)
-	setDefault(&config.Log, log.Default())
+	config.Keep = cmp.Or(config.Keep, 10*time.Minute)
+	config.StartTimeout = cmp.Or(config.StartTimeout, time.Minute)
+	config.Log = cmp.Or(config.Log, log.Default())
 	m := &Member{config: config, broker: broker, events: make(chan any, maxEvents), ended: make(chan struct{}),
 		reportDue: newSignal(), watchDue: newSignal(), logEnds: make(chan logEnd, maxItems),
 		jobs: map[Partition]*runningJob{}, stopWatch: func() {}}
@@ -91,13 +93,6 @@ func New(config Config, broker Broker) (*Member, error) {
 		return nil, fmt.Errorf("member: %w", err)
 	}
 	return m, nil
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }
 
 // Leader returns the leadership of a partition, or [ErrNotLeader]. Compare the topic's id if the request names one.
@@ -210,7 +205,7 @@ func (m *Member) run(ctx context.Context) error {
 		case <-ticker.C:
 			event = tick{}
 		case <-stopRequested:
-			event, stopRequested, tooLate = stop{}, nil, time.After(stopTimeout+oldRegisterTimeout)
+			event, stopRequested, tooLate = stop{}, nil, time.After(stopTimeout+stopGrace)
 		case <-tooLate:
 			return errors.New("a call of the broker did not return; stopping without a handover")
 		}

@@ -32,7 +32,7 @@ func TestIdentityOnDisk(t *testing.T) {
 	if _, err := loadIdentity(dir, "b2"); err == nil || !strings.Contains(err.Error(), "belongs to the member b1") {
 		t.Fatal(err)
 	}
-	for i := 0; i < 2; i++ { // A start that does not register keeps the marker.
+	for range 2 { // A start that does not register keeps the marker.
 		if disk, err := loadIdentity(dir, "b1"); err != nil || disk.StoreID != first.StoreID || disk.CleanStop != "s" {
 			t.Fatal(disk, err)
 		}
@@ -101,7 +101,7 @@ func TestLoadReportsFollowMinInterval(t *testing.T) {
 func singleLeader() *Leader {
 	l := &Leader{leadership: &leadership{contacts: &contacts{}, counters: &counters{}, pauses: &pauses{}, lease: new(atomic.Int64),
 		attention: newSignal(), writing: make(chan struct{}, 1),
-		changed: make(chan struct{}), replicas: newReplicas("b1", true, 0, assignment{Version: 1, MoveID: 7}, 0)}}
+		changed: make(chan struct{}), replicas: newReplicas("b1", 0, assignment{Version: 1, MoveID: 7}, 0)}}
 	l.lease.Store(int64(clock() + time.Hour))
 	return l
 }
@@ -148,7 +148,7 @@ func TestFreezeIncludesTheWriteInProgress(t *testing.T) {
 // newLeader has just taken over a log of five records, and has one in-sync follower.
 func newLeader() *Leader {
 	l, c := singleLeader(), &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
-	l.start, l.replicas = 5, newReplicas("b1", true, clock(), c.assignment(), 5)
+	l.start, l.replicas = 5, newReplicas("b1", clock(), c.assignment(), 5)
 	l.replicas.answered(reportResult{LeaderEpoch: 1, Version: 2, InSync: []string{"b1", "b2"}})
 	return l
 }

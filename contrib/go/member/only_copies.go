@@ -47,7 +47,7 @@ func (c *onlyCopies) load(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	for _, name := range strings.Fields(string(text)) {
+	for name := range strings.FieldsSeq(string(text)) {
 		c.logs.Store(name, nil)
 	}
 	return err

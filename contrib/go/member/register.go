@@ -10,17 +10,9 @@ import (
 	"veena/client"
 )
 
-const (
-	registerTimeout = 10 * time.Second
-	// A registration without a session cannot be repeated: it could commit after its retry, and would then replace the
-	// retry's session. So this is longer than a server takes to give up on a write.
-	oldRegisterTimeout = 30 * time.Second
-)
+const registerTimeout = 10 * time.Second
 
-var (
-	errOldServers   = errors.New("the cluster does not offer protocol_3; upgrade every server")
-	errStorePending = errors.New("waiting until the cluster admits this empty disk")
-)
+var errStorePending = errors.New("waiting until the cluster admits this empty disk")
 
 type registration struct {
 	ID             string            `json:"id"`
@@ -64,34 +56,17 @@ func (m *Member) newRegistration(a sendRegister) registration {
 	return r
 }
 
-// forOldServers returns the registration without the fields that release 0.3.0 refuses.
-func (r registration) forOldServers() registration {
-	if len(r.LostLogs) > 0 {
-		r.Previous = ""
-	}
-	r.Session, r.Replaces, r.LostLogs, r.Empty = "", 0, nil, false
-	return r
-}
-
 func (m *Member) register(ctx context.Context, a sendRegister) {
 	e, body := responded{}, m.newRegistration(a)
-	send := func(body registration, timeout time.Duration) {
+	// A frozen server would hold a registration for its whole timeout, so look for one that responds first.
+	if e.err = call(ctx, m.api, requestTimeout, client.Request{Path: "/healthz", KeepsLease: true}, nil); e.err == nil {
 		r := client.Request{Method: http.MethodPost, Path: "/v1/cluster/members", Query: a.disk.query(), Body: body,
 			KeepsLease: true}
 		e.sent = clock()
-		e.err = call(ctx, m.api, timeout, r, &e.terms)
+		e.err = call(ctx, m.api, registerTimeout, r, &e.terms)
 	}
-	// A frozen server would hold a registration for its whole timeout, so look for one that responds first.
-	if e.err = call(ctx, m.api, requestTimeout, client.Request{Path: "/healthz", KeepsLease: true}, nil); e.err == nil {
-		send(body, registerTimeout)
-	}
-	if code := client.Code(e.err); code == "held_back" || code == "unknown_field" {
-		send(body.forOldServers(), oldRegisterTimeout)
-	} else if code == "store_changed" && body.Empty {
+	if client.Code(e.err) == "store_changed" && body.Empty {
 		e.err = fmt.Errorf("%w: %v", errStorePending, e.err)
-	}
-	if e.err == nil && !e.terms.accepts("protocol_3") {
-		e.err = errOldServers
 	}
 	if client.Code(e.err) != "stale_registration" {
 		m.note("register", e.err)

@@ -54,8 +54,6 @@ type follower struct {
 // does no I/O and reads no clock.
 type replicas struct {
 	self       string
-	protocol4  bool // Older servers take no lag, so they could not evict a follower that never fetches.
-	protocol6  bool // Older servers know only the usual floor, and take no report of an unreplicated partition.
 	assignment assignment
 	minInSync  int
 
@@ -79,8 +77,8 @@ type replicas struct {
 	nextReport map[string]time.Duration
 }
 
-func newReplicas(self string, protocol4 bool, now time.Duration, a assignment, end int64) *replicas {
-	r := &replicas{self: self, protocol4: protocol4, end: end, highWatermark: end, confirmed: a.Replicas == nil}
+func newReplicas(self string, now time.Duration, a assignment, end int64) *replicas {
+	r := &replicas{self: self, end: end, highWatermark: end, confirmed: a.Replicas == nil}
 	r.assign(now, a)
 	// This process may have led the same epoch before a recovery hold, and that term's reports may still be in flight.
 	for id := range r.followers {
@@ -133,7 +131,7 @@ func (r *replicas) fetched(now time.Duration, id string, end int64, registration
 	// Fetching is not progress: a follower with a full disk fetches the same records forever.
 	hasAll, hasReachedMark := end >= r.end, f.hasFetched && end >= f.mark && end != f.end
 	if f.isKeptOut && end > f.end {
-		f.hasAdvanced, f.catchUp = true, atLeast(f.catchUp, now-f.caughtUpAt)
+		f.hasAdvanced, f.catchUp = true, max(f.catchUp, now-f.caughtUpAt)
 	}
 	if hasAll {
 		f.caughtUpAt = now
@@ -160,9 +158,6 @@ func (r *replicas) needsFollower(floor int) bool {
 // keepOut stops helping a follower that is set aside to join, unless the partition needs it. veena would not admit it,
 // and writes would keep waiting for it.
 func (r *replicas) keepOut(id string, floor int) {
-	if !r.protocol6 {
-		floor = usualFloor
-	}
 	if !r.needsFollower(floor) {
 		r.followers[id].keepsUpUntil = 0
 		r.followers[id].isKeptOut = true
@@ -193,7 +188,7 @@ func (r *replicas) lag(now time.Duration, f *follower) time.Duration {
 func (r *replicas) mayAppend() bool {
 	for _, ids := range [...]map[string]bool{r.inSync, r.pending} {
 		for id, is := range ids {
-			if f := r.followers[id]; is && r.protocol4 && id != r.self && (f == nil || !f.hasFetched) {
+			if f := r.followers[id]; is && id != r.self && (f == nil || !f.hasFetched) {
 				return false
 			}
 		}
@@ -238,8 +233,8 @@ func (r *replicas) advance(now time.Duration) {
 // addAwaited adds the in-sync followers that have fetched in this epoch and now hold up a write, with their lag.
 func (r *replicas) addAwaited(now time.Duration, awaited map[string]time.Duration) {
 	for id, f := range r.followers {
-		if r.protocol4 && r.inSync[id] && f.hasFetched && !r.hasAll(f) {
-			awaited[id] = atLeast(awaited[id], r.lag(now, f))
+		if r.inSync[id] && f.hasFetched && !r.hasAll(f) {
+			awaited[id] = max(awaited[id], r.lag(now, f))
 		}
 	}
 }
@@ -254,19 +249,18 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 		if one.End > r.end {
 			one.End = r.end
 		}
-		if lagMs := r.lag(now, f).Milliseconds(); r.protocol4 {
-			one.LagMs = &lagMs
-		}
+		lagMs := r.lag(now, f).Milliseconds()
+		one.LagMs = &lagMs
 		r.nextReport[id], f.reportedEnd, f.wasShort = now+interval, f.end, f.end < r.highWatermark
 		f.seemsShort = f.seemsShort || f.wasShort
 		list = append(list, one)
 	}
-	writeTime, isSlow := r.writeTime, r.protocol4 && r.writeTime >= slow
+	writeTime, isSlow := r.writeTime, r.writeTime >= slow
 	r.writeTime = 0
 	hasGrown, isOwnDue := r.writeWait.hasGrown(writeTime, slow), now >= r.nextReport[r.self]
 	reportsWrite := isSlow && (hasGrown || isOwnDue)
 	if r.assignment.Replicas == nil {
-		if !reportsWrite || !r.protocol6 {
+		if !reportsWrite {
 			return nil
 		}
 		r.nextReport[r.self] = now + interval
@@ -286,7 +280,7 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 		isDue, hasCaughtUp := now >= r.nextReport[id], now < f.keepsUpUntil && f.end >= r.highWatermark
 		switch {
 		case r.inSync[id]:
-			lagsLong := r.protocol4 && r.lag(now, f) >= slow
+			lagsLong := r.lag(now, f) >= slow
 			hasGrown := f.wait.hasGrown(r.lag(now, f), slow)
 			if isDue && (f.end < r.end || lagsLong || f.seemsShort) || lagsLong && hasGrown ||
 				f.wasShort && f.end >= r.highWatermark {
@@ -301,13 +295,13 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 			}
 		case r.pending[id]:
 			add(id, f, new(bool)) // `in_sync: false` raises the version, which ends the wait for it.
-		case f.isKeptOut && r.protocol4 && len(r.inSync) == 1 && !r.hasEligible && r.highWatermark > 0:
+		case f.isKeptOut && len(r.inSync) == 1 && !r.hasEligible && r.highWatermark > 0:
 			// No write waits for this follower, so only these reports show veena whether it is still slow.
 			lag := r.lag(now, f)
 			hasBecomeLong := f.wait.hasGrown(lag, slow) && lag < 2*slow
 			if hasBecomeLong || isDue && (f.hasAdvanced || lag >= slow) {
 				add(id, f, nil)
-				f.describeKeptOut(&list[len(list)-1], atLeast(lag, f.catchUp), slow)
+				f.describeKeptOut(&list[len(list)-1], max(lag, f.catchUp), slow)
 			}
 		case isDue && f.end != f.reportedEnd && f.end < r.highWatermark:
 			add(id, f, nil) // This shows that a copy advances, and cannot add the follower.

@@ -42,12 +42,12 @@ func (c *controller) apply(r report) reportResult {
 // Reports and responses are lost, delayed and reordered, and the watch lags. Every replica that veena could elect must
 // still have every committed record, and commits must resume when the faults end.
 func TestCommittedRecordsAreOnEveryElectableReplica(t *testing.T) {
-	for seed := int64(0); seed < 200; seed++ {
+	for seed := range int64(200) {
 		dice, now := rand.New(rand.NewSource(seed)), time.Duration(0)
 		c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
-		r, ends := newReplicas("b1", true, 0, c.assignment(), 0), map[string]int64{}
+		r, ends := newReplicas("b1", 0, c.assignment(), 0), map[string]int64{}
 		var network []func()
-		for i := 0; i < 300; i++ {
+		for range 300 {
 			now += time.Duration(dice.Intn(400)) * time.Millisecond
 			switch id := []string{"b2", "b3"}[dice.Intn(2)]; dice.Intn(9) {
 			case 0:
@@ -57,7 +57,6 @@ func TestCommittedRecordsAreOnEveryElectableReplica(t *testing.T) {
 				r.fetched(now, id, r.end, 1)
 			case 3:
 				for _, sent := range r.reports(now, time.Second, time.Second) {
-					sent := sent
 					network = append(network, func() {
 						result := c.apply(sent)
 						network = append(network, func() { r.answered(result) })
@@ -86,7 +85,7 @@ func TestCommittedRecordsAreOnEveryElectableReplica(t *testing.T) {
 			}
 		}
 		r.end, c.isImpatient = r.end+1, true
-		for i := 0; i < 10; i++ {
+		for range 10 {
 			now += time.Second
 			r.assign(now, c.assignment())
 			r.fetched(now, "b2", r.end, 1)
@@ -103,7 +102,7 @@ func TestCommittedRecordsAreOnEveryElectableReplica(t *testing.T) {
 
 func TestFetchOfAnOlderProcessIsIgnored(t *testing.T) {
 	c := &controller{version: 1, inSync: map[string]bool{"b1": true}}
-	r := newReplicas("b1", true, 0, c.assignment(), 9)
+	r := newReplicas("b1", 0, c.assignment(), 9)
 	r.fetched(0, "b2", 3, 20)
 	if r.fetched(0, "b2", 9, 10); r.followers["b2"].end != 3 {
 		t.Fatal(r.followers["b2"])
@@ -114,7 +113,7 @@ func TestFetchOfAnOlderProcessIsIgnored(t *testing.T) {
 func TestLagIsTime(t *testing.T) {
 	for _, rate := range []int64{2, 10} {
 		c := &controller{version: 1, inSync: map[string]bool{"b1": true}}
-		r, now, copied := newReplicas("b1", true, 0, c.assignment(), 0), time.Duration(0), int64(0)
+		r, now, copied := newReplicas("b1", 0, c.assignment(), 0), time.Duration(0), int64(0)
 		r.answered(reportResult{LeaderEpoch: 1, Version: 2, InSync: []string{"b1"}})
 		for ; now < 30*time.Second; now += 100 * time.Millisecond {
 			r.appended(now, r.end+10)
@@ -131,7 +130,7 @@ func TestLagIsTime(t *testing.T) {
 
 func TestFollowerThatNeverFetchesIsReportedAlthoughTheLogIsEmpty(t *testing.T) {
 	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
-	r := newReplicas("b1", true, 0, c.assignment(), 0)
+	r := newReplicas("b1", 0, c.assignment(), 0)
 	r.answered(reportResult{LeaderEpoch: 1, Version: 2, InSync: []string{"b1", "b2"}})
 	if early := r.reports(0, time.Second, time.Second); len(early) != 0 {
 		t.Fatal(early)
@@ -143,7 +142,7 @@ func TestFollowerThatNeverFetchesIsReportedAlthoughTheLogIsEmpty(t *testing.T) {
 
 func TestFollowerIsReportedAgainAtTheHighWatermark(t *testing.T) {
 	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
-	r := newReplicas("b1", true, 5, c.assignment(), 5)
+	r := newReplicas("b1", 5, c.assignment(), 5)
 	r.answered(reportResult{LeaderEpoch: 1, Version: 2, InSync: []string{"b1", "b2"}})
 	for step, want := range []int{1, 1, 0} {
 		now := time.Duration(step+1) * reportInterval
@@ -156,7 +155,7 @@ func TestFollowerIsReportedAgainAtTheHighWatermark(t *testing.T) {
 
 func TestLostReportOfAFollowerThatCaughtUpIsRepeated(t *testing.T) {
 	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
-	r := newReplicas("b1", true, 5, c.assignment(), 5)
+	r := newReplicas("b1", 5, c.assignment(), 5)
 	r.answered(reportResult{LeaderEpoch: 1, Version: 2, InSync: []string{"b1", "b2"}})
 	for second, want := range []int{1, 1, 0, 0, 1, 0, 0, 0} {
 		now := time.Duration(second) * time.Second
@@ -172,7 +171,7 @@ func TestLostReportOfAFollowerThatCaughtUpIsRepeated(t *testing.T) {
 
 func TestEachLongWaitIsReportedOnce(t *testing.T) {
 	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
-	r, long := newReplicas("b1", true, 0, c.assignment(), 0), 0
+	r, long := newReplicas("b1", 0, c.assignment(), 0), 0
 	r.answered(reportResult{LeaderEpoch: 1, Version: 2, InSync: []string{"b1", "b2"}})
 	for now := time.Duration(0); now < 6*time.Second; now += reportInterval {
 		if now%(1200*time.Millisecond) == 0 {
@@ -192,7 +191,7 @@ func TestEachLongWaitIsReportedOnce(t *testing.T) {
 
 func TestLongWaitsAreReportedAtOnce(t *testing.T) {
 	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
-	r, interval := newReplicas("b1", true, 0, c.assignment(), 0), 3*time.Second
+	r, interval := newReplicas("b1", 0, c.assignment(), 0), 3*time.Second
 	r.answered(reportResult{LeaderEpoch: 1, Version: 2, InSync: []string{"b1", "b2"}})
 	r.fetched(0, "b2", 0, 1)
 	r.appended(0, 1)
@@ -211,7 +210,7 @@ func TestLongWaitsAreReportedAtOnce(t *testing.T) {
 func TestFollowerThatIsSetAsideJoinsOnlyIfNeeded(t *testing.T) {
 	for _, isNeeded := range []bool{false, true} {
 		c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": !isNeeded}}
-		r := newReplicas("b1", true, 0, c.assignment(), 0)
+		r := newReplicas("b1", 0, c.assignment(), 0)
 		r.confirmed = true
 		c.version++
 		r.assign(0, c.assignment())
@@ -230,7 +229,7 @@ func TestFollowerThatIsSetAsideJoinsOnlyIfNeeded(t *testing.T) {
 func TestSlowFollowerCatchesABusyLeaderIfNeeded(t *testing.T) {
 	for _, test := range []struct{ wasSetAside, isNeeded bool }{{true, true}, {true, false}, {false, true}} {
 		c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": !test.isNeeded}}
-		r := newReplicas("b1", true, 0, c.assignment(), 1)
+		r := newReplicas("b1", 0, c.assignment(), 1)
 		r.confirmed, r.followers["b3"].wasSetAside = true, test.wasSetAside
 		c.version++
 		r.assign(0, c.assignment())

@@ -136,12 +136,12 @@ func (m *Member) sendReports(ctx context.Context) {
 			if l := value.(*Leader); l.Ended() == nil && l.session == status.session {
 				l.update(func(now time.Duration) {
 					if l.writingSince != 0 {
-						l.replicas.writeTime = atLeast(l.replicas.writeTime, now-l.writingSince)
+						l.replicas.writeTime = max(l.replicas.writeTime, now-l.writingSince)
 					}
 					if !l.lostData {
 						l.findKeptOut()
 						l.replicas.addAwaited(now, awaited)
-						reports = append(reports, l.replicas.reports(now, status.heartbeat, atLeast(status.lease/9, time.Second))...)
+						reports = append(reports, l.replicas.reports(now, status.heartbeat, max(status.lease/9, time.Second))...)
 					}
 				})
 				for len(senders) < len(reports) {
@@ -172,10 +172,7 @@ func (m *Member) sendReports(ctx context.Context) {
 }
 
 func page[T any](list []T, from int) []T {
-	if len(list) > from+maxItems {
-		return list[from : from+maxItems]
-	}
-	return list[from:]
+	return list[from:min(from+maxItems, len(list))]
 }
 
 // sendItems sends one page. Only the last page of a full inventory has an index.

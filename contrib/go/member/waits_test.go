@@ -22,8 +22,8 @@ func reportedLags(r *replicas, id string, duration time.Duration, before func(no
 
 func leadWithB2(isInSync bool) *replicas {
 	a := assignment{Version: 1, Replicas: []replica{{ID: "b1", InSync: true}, {ID: "b2", InSync: isInSync}}}
-	r := newReplicas("b1", true, 0, a, 0)
-	r.confirmed, r.protocol6 = true, true
+	r := newReplicas("b1", 0, a, 0)
+	r.confirmed = true
 	r.fetched(0, "b2", 0, 1)
 	return r
 }
@@ -38,26 +38,23 @@ func TestGrowingWaitIsReportedEachSecond(t *testing.T) {
 }
 
 func TestOwnerOfUnreplicatedPartitionReportsSlowWrites(t *testing.T) {
-	for isAccepted, want := range map[bool][]int64{true: {1000, 2000, 1000, 2000}, false: nil} {
-		r := newReplicas("b1", true, 0, assignment{Version: 1}, 0)
-		r.protocol6 = isAccepted
-		got := reportedLags(r, "b1", 5*time.Second, func(now time.Duration) { r.writeTime = now % (2500 * time.Millisecond) })
-		if !reflect.DeepEqual(got, want) {
-			t.Errorf("protocol_6 is %v: reported %v, want %v", isAccepted, got, want)
-		}
-		if r.answered(reportResult{Code: "not_replicated", LeaderEpoch: 1}); r.obstacle() != nil {
-			t.Error("the response stopped the writes")
-		}
+	r := newReplicas("b1", 0, assignment{Version: 1}, 0)
+	got := reportedLags(r, "b1", 5*time.Second, func(now time.Duration) { r.writeTime = now % (2500 * time.Millisecond) })
+	if want := []int64{1000, 2000, 1000, 2000}; !reflect.DeepEqual(got, want) {
+		t.Errorf("reported %v, want %v", got, want)
+	}
+	if r.answered(reportResult{Code: "not_replicated", LeaderEpoch: 1}); r.obstacle() != nil {
+		t.Error("the response stopped the writes")
 	}
 }
 
 func TestOnlyFollowerIsKeptOutDownToItsFloor(t *testing.T) {
 	for _, test := range []struct {
-		floor, minInSync  int
-		protocol6, awaits bool
-	}{{1, 1, true, false}, {2, 1, true, true}, {1, 2, true, true}, {1, 1, false, true}} {
+		floor, minInSync int
+		awaits           bool
+	}{{1, 1, false}, {2, 1, true}, {1, 2, true}} {
 		r := leadWithB2(false)
-		r.minInSync, r.protocol6 = test.minInSync, test.protocol6
+		r.minInSync = test.minInSync
 		r.keepOut("b2", test.floor)
 		if awaits := r.followers["b2"].keepsUpUntil > 0; awaits != test.awaits {
 			t.Errorf("%+v: the leader waits: %v", test, awaits)

@@ -46,27 +46,17 @@ func (p Partition) path(suffix string) string {
 
 // terms is the response to a registration or a heartbeat.
 type terms struct {
-	Session      string   `json:"session"`
-	Cluster      string   `json:"cluster_id"`
-	Registration uint64   `json:"registration"`
-	Features     []string `json:"features"`
-	Index        uint64   `json:"index"`
-	RevokedIndex uint64   `json:"revoked_index"`
-	HeartbeatMs  int64    `json:"heartbeat_ms"`
-	LeaseMs      int64    `json:"lease_ms"`
-	DeadAfterMs  int64    `json:"dead_after_ms"`
-	RolledBack   bool     `json:"rolled_back"`
-	Recovery     *hold    `json:"recovery"`
-	MaxCopyRate  uint64   `json:"max_copy_rate"`
-}
-
-func (t terms) accepts(feature string) bool {
-	for _, name := range t.Features {
-		if name == feature {
-			return true
-		}
-	}
-	return false
+	Session      string `json:"session"`
+	Cluster      string `json:"cluster_id"`
+	Registration uint64 `json:"registration"`
+	Index        uint64 `json:"index"`
+	RevokedIndex uint64 `json:"revoked_index"`
+	HeartbeatMs  int64  `json:"heartbeat_ms"`
+	LeaseMs      int64  `json:"lease_ms"`
+	DeadAfterMs  int64  `json:"dead_after_ms"`
+	RolledBack   bool   `json:"rolled_back"`
+	Recovery     *hold  `json:"recovery"`
+	MaxCopyRate  uint64 `json:"max_copy_rate"`
 }
 
 // withheld is what the liveness policy withholds from a member.
@@ -87,7 +77,7 @@ func (w withheld) floor() int32 {
 			return measure.Floor
 		}
 	}
-	return usualFloor // Older servers state none.
+	return usualFloor
 }
 
 type hold struct {

@@ -18,6 +18,7 @@ type call struct {
 	cancel context.CancelFunc
 	grant  grant
 	stopAt *atomic.Int64
+	exitAt time.Duration // its [deadline], or 0 for none; guarded by the lock of shards
 	warnAt time.Duration // 0 until its context has ended; guarded by the lock of shards
 	watch  watch
 }
@@ -32,22 +33,29 @@ func (c *call) Err() error {
 
 // mayContinue reports whether the shard is still listed as it was when the call started.
 func (c *call) mayContinue(g *grant) bool {
-	return g != nil && !g.Release && g.Shard == c.grant.Shard && g.TopicID == c.grant.TopicID &&
-		g.WriteWithoutLease == c.grant.WriteWithoutLease
+	return g != nil && !g.Release && g.Token == c.grant.Token && g.Count == c.grant.Count &&
+		g.TopicID == c.grant.TopicID && g.WriteWithoutLease == c.grant.WriteWithoutLease
 }
 
 // start calls the callback in a new goroutine. The caller holds the lock.
 func (s *shards) start(each *slot) {
-	c := &call{grant: *each.grant, stopAt: &s.stopAt}
+	c := &call{grant: *each.grant, stopAt: &s.stopAt, exitAt: s.exitAtOf(each.grant)}
 	ctx := context.WithValue(context.Background(), runningKey{}, func() { s.markRunning(each, c) })
+	if each.warmup != nil {
+		ctx = context.WithValue(ctx, warmedKey{}, each.warmed)
+		each.endWarmup(true)
+	}
 	c.Context, c.cancel = context.WithCancel(context.WithValue(ctx, watchKey{}, &c.watch))
 	each.call, c.watch.beganAt = c, boottime.Now()
+	s.noteDeadline(c)
 	if each.state == stateFailed && each.startTook != 0 { // What made the last call fail may now make its restart hang.
 		c.watch.startDueAt = c.watch.beganAt + 2*each.startTook
 	}
 	if !s.reportsRunning {
 		c.watch.feed()
 		s.setState(each, stateRunning, "")
+	} else if each.state == stateWarming {
+		s.setState(each, stateStarting, "")
 	}
 	s.calls.Add(1)
 	go func() {

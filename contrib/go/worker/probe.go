@@ -13,7 +13,7 @@ type Probe struct{ worker atomic.Pointer[worker] }
 
 // readiness is the part of a heartbeat's response in which veena decides whether the worker is ready.
 type readiness struct {
-	Ready  *bool  `json:"ready"` // nil from servers before 0.5.0
+	Ready  bool   `json:"ready"`
 	Reason string `json:"unready_reason"`
 }
 
@@ -30,9 +30,7 @@ func (p *Probe) Ready() error {
 		return errors.New("it is leaving")
 	case last == nil || !w.shards.hasLease():
 		return errors.New("it has no lease")
-	case last.Ready == nil && !w.shards.seemReady():
-		return errors.New("none of its shards has run")
-	case last.Ready != nil && !*last.Ready:
+	case !last.Ready:
 		return errors.New(last.Reason)
 	}
 	return nil

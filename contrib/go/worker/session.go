@@ -2,10 +2,12 @@ package worker
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -23,9 +25,9 @@ const (
 
 // terms are part of the response to a registration or a heartbeat.
 type terms struct {
-	HeartbeatMs   int64 `json:"heartbeat_ms"`
-	LeaseMs       int64 `json:"lease_ms"`
-	AcceptsStates bool  `json:"accepts_states"` // Servers before 0.5.0 reject them.
+	HeartbeatMs    int64 `json:"heartbeat_ms"`
+	LeaseMs        int64 `json:"lease_ms"`
+	AcceptsWarming bool  `json:"accepts_warming"`
 }
 
 func (t terms) lease() time.Duration { return time.Duration(t.LeaseMs) * time.Millisecond }
@@ -35,12 +37,18 @@ type session struct {
 	Secret string `json:"session"`
 	terms
 	version atomic.Uint64 // of the last heartbeat's response
-	// grants is the last list of shards. A response does not repeat it while its digest is shardsDigest.
+	// grants and offers are the last lists. A response does not repeat them while their digest is shardsDigest.
 	grants       []grant
+	offers       []offer
 	shardsDigest string
 	// unanswered is set after a heartbeat without a response. If only the responses are lost, further heartbeats
 	// would renew a lease that the worker cannot use.
 	unanswered bool
+	answeredAt time.Duration // of the last response to the registration or to a heartbeat
+	// renewed is what the last probe since then has returned, or 0. unheardRenewals counts the probes in a row that
+	// have seen it rise.
+	renewed         uint64
+	unheardRenewals int
 }
 
 func (s *session) request(method, path string, body any) client.Request {
@@ -77,8 +85,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 }
 
 func status(err error) int {
-	var e *client.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*client.Error](err); ok {
 		return e.Status
 	}
 	return 0
@@ -115,16 +122,20 @@ func (w *worker) logResult(ctx context.Context, err error) {
 }
 
 func (w *worker) register(ctx context.Context) error {
+	// Servers of 0.8.0 reject the field that declares patterns, so only a worker that has one sends it.
+	hasPattern := strings.Contains(strings.Join(w.config.Topics, ""), "*")
 	s, body := &session{}, struct {
-		Topics []string          `json:"topics"`
-		Name   string            `json:"name,omitempty"`
-		Addr   string            `json:"addr,omitempty"`
-		Tags   map[string]string `json:"tags,omitempty"`
-	}{w.config.Topics, w.config.Name, w.config.Addr, w.config.Tags}
+		Topics        []string          `json:"topics"`
+		Name          string            `json:"name,omitempty"`
+		Addr          string            `json:"addr,omitempty"`
+		Tags          map[string]string `json:"tags,omitempty"`
+		KnowsPatterns bool              `json:"knows_patterns,omitempty"`
+	}{w.config.Topics, w.config.Name, w.config.Addr, w.config.Tags, hasPattern}
 	r := client.Request{Method: http.MethodPost, Path: "/v1/workers", Body: body, KeepsLease: true}
 	err := w.do(ctx, requestTimeout, r, s)
 	if err == nil {
 		w.config.Log.Printf("veena: registered as %s", s.ID)
+		s.answeredAt = boottime.Now()
 		w.session.Store(s)
 	}
 	return err
@@ -147,57 +158,108 @@ func (w *worker) registerFirst(ctx context.Context) error {
 	}
 }
 
+// probe reports whether veena keeps renewing a lease of which the worker does not hear. A small response can arrive
+// where that to a heartbeat does not, and only the renewals tell that from an outage of the servers.
+func (w *worker) probe(ctx context.Context, s *session) (isDeaf bool, err error) {
+	var response struct{ Renewed uint64 }
+	r := s.request(http.MethodGet, "/changes", nil)
+	r.Query, r.KeepsLease = url.Values{"version": {"1"}}, true
+	err = w.do(ctx, s.lease()/3, r, &response)
+	if s.renewed > 0 && response.Renewed > s.renewed {
+		s.unheardRenewals++
+	} else {
+		s.unheardRenewals = 0
+	}
+	s.renewed = response.Renewed
+	return s.unheardRenewals >= 2 && boottime.Now()-s.answeredAt >= s.lease(), err
+}
+
+// awaitExpiry returns once veena has forgotten the worker, or ctx has ended.
+func (w *worker) awaitExpiry(ctx context.Context, s *session) {
+	w.config.Log.Print("veena: the responses to heartbeats are lost; waiting for the lease to expire")
+	for sleep(ctx, s.lease()/20) {
+		if _, err := w.probe(ctx, s); status(err) == http.StatusNotFound {
+			return
+		}
+	}
+}
+
+type heartbeatRequest struct {
+	Version       uint64        `json:"version"`
+	ShardsDigest  string        `json:"shards_digest,omitempty"`
+	Released      []release     `json:"released,omitempty"`
+	Leaving       bool          `json:"leaving,omitempty"`
+	ReportsStates bool          `json:"reports_states,omitempty"`
+	States        []stateReport `json:"states,omitempty"`
+	WarmLimit     int           `json:"warm_limit,omitempty"`
+	Warmed        []warmReport  `json:"warmed,omitempty"`
+}
+
+// describe returns the body of the next heartbeat.
+func (w *worker) describe(s *session) heartbeatRequest {
+	hasWarmer := w.shards.warmer != nil
+	body := heartbeatRequest{Version: s.version.Load(), ShardsDigest: s.shardsDigest, Released: w.shards.released(),
+		Leaving: w.leaving.Load(), ReportsStates: w.config.ReportsRunning || hasWarmer, States: w.shards.states()}
+	if hasWarmer && s.AcceptsWarming {
+		body.WarmLimit = w.config.WarmLimit
+		body.Warmed = w.shards.warmReports()
+	}
+	return body
+}
+
 // heartbeat returns when the next one is due, or at once after a failure.
 func (w *worker) heartbeat(ctx context.Context, s *session) error {
 	if s.unanswered {
-		probe := s.request(http.MethodGet, "/changes", nil)
-		probe.Query, probe.KeepsLease = url.Values{"version": {"1"}}, true
-		if err := w.do(ctx, s.lease()/3, probe, nil); err != nil && status(err) == 0 {
+		if isDeaf, err := w.probe(ctx, s); isDeaf {
+			w.awaitExpiry(ctx, s)
+		} else if err != nil && status(err) == 0 {
 			return err
 		}
 	}
 	var response struct {
 		terms
 		readiness
-		Version         uint64  `json:"version"`
-		Shards          []grant `json:"shards"`
-		ShardsDigest    string  `json:"shards_digest"`
-		ShardsUnchanged bool    `json:"shards_unchanged"`
+		Version         uint64                     `json:"version"`
+		Shards          []grant                    `json:"shards"`
+		Warmups         []offer                    `json:"warmups"`
+		ShardsDigest    string                     `json:"shards_digest"`
+		ShardsUnchanged bool                       `json:"shards_unchanged"`
+		TopicLabels     map[string]json.RawMessage `json:"topic_labels"`
 	}
-	sent, body := boottime.Now(), struct {
-		Version       uint64        `json:"version"`
-		ShardsDigest  string        `json:"shards_digest,omitempty"`
-		Released      []release     `json:"released,omitempty"`
-		Leaving       bool          `json:"leaving,omitempty"`
-		ReportsStates bool          `json:"reports_states,omitempty"`
-		States        []stateReport `json:"states,omitempty"`
-	}{s.version.Load(), s.shardsDigest, w.shards.released(), w.leaving.Load(), false, nil}
-	if s.AcceptsStates {
-		body.ReportsStates, body.States = w.config.ReportsRunning, w.shards.states()
-	}
-	s.shardsDigest = "" // After a rollback the server rejects the field, so a repeated heartbeat goes without it.
+	sent, body := boottime.Now(), w.describe(s)
+	s.shardsDigest = "" // The heartbeat after a failed one must go without it.
 	r := s.request(http.MethodPost, "/heartbeat", body)
 	r.KeepsLease = true
 	err := w.do(ctx, s.lease()/3, r, &response)
 	s.unanswered = err != nil && status(err) == 0
-	if code := client.Code(err); (code == "unknown_field" || code == "held_back") && body.ShardsDigest == "" {
-		s.AcceptsStates = false // The server was rolled back to a release before 0.5.0.
-	}
 	if status(err) == http.StatusNotFound {
 		w.session.Store(nil)
 		w.readiness.Store(nil)
-		w.shards.update(nil, sent, 0)
+		w.shards.update(nil, nil, sent, 0)
 		return nil
 	} else if err != nil {
 		return err
 	}
+	s.answeredAt, s.renewed = boottime.Now(), 0
 	s.terms = response.terms
+	w.shards.acceptsWarming.Store(s.AcceptsWarming)
 	s.version.Store(response.Version)
 	if !response.ShardsUnchanged {
 		s.grants = response.Shards
+		s.offers = response.Warmups
+		labels := make(map[string]Labels, len(response.TopicLabels))
+		for topic, text := range response.TopicLabels {
+			labels[topic] = Labels{string(text)}
+		}
+		for i := range s.grants {
+			s.grants[i].Labels = labels[s.grants[i].Topic]
+		}
+		for i := range s.offers {
+			s.offers[i].Labels = labels[s.offers[i].Topic]
+		}
 	}
 	s.shardsDigest = response.ShardsDigest
-	w.shards.update(s.grants, sent, s.lease())
+	w.shards.update(s.grants, s.offers, sent, s.lease())
 	w.readiness.Store(&response.readiness)
 	timer := time.NewTimer(sent + time.Duration(s.HeartbeatMs)*time.Millisecond - boottime.Now())
 	defer timer.Stop()

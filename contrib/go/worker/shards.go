@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log"
@@ -30,6 +31,7 @@ type grant struct {
 	Release           bool   `json:"release"`
 	WriteWithoutLease bool   `json:"write_without_lease"`
 	State             string `json:"state"` // as veena knows it
+	IsWarming         bool   `json:"warming"`
 }
 
 type release struct {
@@ -47,6 +49,7 @@ type key struct {
 // A slot is the state of one topic and partition, across its tokens.
 type slot struct {
 	grant     *grant // nil while it is not listed
+	offer     *offer // nil unless veena plans to move it here
 	call      *call
 	released  *release // of the listed token
 	attempts  int      // failures under the listed token
@@ -55,25 +58,35 @@ type slot struct {
 	delay     time.Duration
 	retryAt   time.Duration
 	startTook time.Duration // the last successful start; 0 if there was none
+
+	warmup       *warmup       // for the offer, or for the next call
+	warmed       any           // its result
+	warmupsEnded chan struct{} // that of the last warm-up, which may have been cancelled
 }
 
 // shards starts and stops callbacks. Times are on the boottime clock.
 type shards struct {
 	work           Func
+	warmer         *Warmer[any] // nil for none
+	warmTimeout    time.Duration
+	outliveLease   bool
 	log            *log.Logger
 	reportsRunning bool
 	watchdog       time.Duration // 0 for none
 	watchdogGrace  time.Duration
 	exit           func(status int)
-	onNews         func()       // asks for a heartbeat
-	stopAt         atomic.Int64 // when the contexts that need a lease end
+	onNews         func()                   // asks for a heartbeat
+	stopAt         atomic.Int64             // when the contexts that need a lease end
+	deadline       atomic.Pointer[deadline] // the earliest; nil for none
+	acceptsWarming atomic.Bool              // as the last response declared
 	calls          sync.WaitGroup
+	warmups        sync.WaitGroup
 
-	mu                sync.Mutex // guards the fields below
-	slots             map[key]*slot
-	lease             time.Duration
-	leaving           bool
-	hasRun, hasFailed bool // any shard, since the worker started
+	mu      sync.Mutex // guards the fields below
+	slots   map[key]*slot
+	lease   time.Duration
+	exitAt  time.Duration // the deadline of the shards that the last response listed
+	leaving bool
 }
 
 func newShards(work Func, logger *log.Logger, onNews func()) *shards {
@@ -81,18 +94,20 @@ func newShards(work Func, logger *log.Logger, onNews func()) *shards {
 }
 
 // update applies a response to a heartbeat that was sent at this time.
-func (s *shards) update(grants []grant, sent, lease time.Duration) {
+func (s *shards) update(grants []grant, offers []offer, sent, lease time.Duration) {
 	listed := make(map[key]*grant, len(grants))
 	for i, g := range grants {
 		listed[key{g.Topic, g.Number}] = &grants[i]
 	}
+	offered := make(map[key]*offer, len(offers))
+	for i, o := range offers {
+		offered[key{o.Topic, o.Number}] = &offers[i]
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for k := range listed {
-		if s.slots[k] == nil {
-			s.slots[k] = &slot{}
-		}
-	}
+	addSlots(s.slots, listed)
+	addSlots(s.slots, offered)
+	s.exitAt = sent + lease - lease/10
 	for k, each := range s.slots {
 		g := listed[k]
 		if g == nil || each.grant == nil || g.Token != each.grant.Token {
@@ -103,7 +118,12 @@ func (s *shards) update(grants []grant, sent, lease time.Duration) {
 		if each.grant = g; each.call != nil && !each.call.mayContinue(g) {
 			each.call.cancel()
 		}
-		if g == nil && each.call == nil && (each.delay == 0 || sent > each.retryAt+stableAfter) {
+		// A call keeps its lease while it stops, for as long as its token is listed.
+		if c := each.call; c != nil && g != nil && g.Token == c.grant.Token {
+			c.exitAt = s.exitAtOf(g)
+		}
+		each.offer = offered[k]
+		if each.isUnused() && (each.delay == 0 || sent > each.retryAt+stableAfter) {
 			delete(s.slots, k)
 		}
 	}
@@ -111,18 +131,35 @@ func (s *shards) update(grants []grant, sent, lease time.Duration) {
 		s.lease = lease
 		s.stopAt.Store(int64(sent + lease - lease/4))
 	}
+	s.findDeadline()
 	for _, each := range s.slots {
 		s.advance(each)
 	}
 }
 
-// advance releases or starts a shard whose callback is not running. The caller holds the lock.
+func addSlots[T any](slots map[key]*slot, listed map[key]T) {
+	for k := range listed {
+		if slots[k] == nil {
+			slots[k] = &slot{}
+		}
+	}
+}
+
+func (each *slot) isUnused() bool {
+	return each.grant == nil && each.offer == nil && each.call == nil && each.warmup == nil && !each.hasWarmupLeft()
+}
+
+// advance warms up, releases or starts a shard whose callback is not running. The caller holds the lock.
 func (s *shards) advance(each *slot) {
 	now, g := boottime.Now(), each.grant
+	if s.warmer != nil {
+		s.advanceWarmup(each, now)
+	}
 	switch {
 	case g == nil || each.call != nil || each.released != nil:
 	case g.Release || s.leaving:
 		s.release(each, "")
+	case s.warmer != nil && (each.warmup == nil || !each.warmup.isReady):
 	case now >= each.retryAt && (g.WriteWithoutLease || s.hasLease()):
 		s.start(each)
 	}
@@ -130,11 +167,12 @@ func (s *shards) advance(each *slot) {
 
 func (s *shards) hasLease() bool { return boottime.Now() < time.Duration(s.stopAt.Load()) }
 
-// reasonOf returns the error as one short line.
+// reasonOf returns the error as one short line. It keeps the end of a long one, because the innermost reason is there.
 func reasonOf(err error) string {
 	reason := strings.Join(strings.Fields(err.Error()), " ")
 	if len(reason) > maxReason {
-		return strings.ToValidUTF8(reason[:maxReason], "")
+		const gap, head = " ... ", maxReason / 2
+		return strings.ToValidUTF8(reason[:head]+gap+reason[len(reason)-(maxReason-head-len(gap)):], "")
 	}
 	return reason
 }
@@ -147,6 +185,10 @@ func (s *shards) release(each *slot, reason string) {
 func (s *shards) finish(each *slot, c *call, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	each.call = nil
+	if first := s.deadline.Load(); first != nil && first.call == c {
+		s.findDeadline()
+	}
 	c.watch.stop()
 	if c.Err() == nil {
 		s.noteFailure(each, err, each.isFailing())
@@ -156,7 +198,6 @@ func (s *shards) finish(each *slot, c *call, err error) {
 		s.log.Printf("veena: %s/%d stopped with: %v", c.grant.Topic, c.grant.Number, err)
 	}
 	c.cancel()
-	each.call = nil
 	if each.state == stateRunning {
 		s.setState(each, stateStarting, "")
 	}
@@ -194,7 +235,12 @@ func (s *shards) noteFailure(each *slot, err error, isRepeated bool) {
 	}
 	each.retryAt = now + each.delay
 	s.setState(each, stateFailed, reasonOf(err))
-	if each.attempts++; each.attempts < maxAttempts {
+	each.attempts++
+	// It has used its attempts under an earlier token, and the long delays would keep it from running elsewhere.
+	if each.delay >= firstDelay<<maxAttempts {
+		each.attempts = maxAttempts
+	}
+	if each.attempts < maxAttempts {
 		s.log.Printf("veena: %s/%d: %v; restarting it in %v", g.Topic, g.Number, err, each.delay)
 		return
 	}
@@ -245,11 +291,15 @@ func (s *shards) running() (list []grant) {
 	return list
 }
 
-// leave returns once every callback has. They run until veena has chosen their successors, but for at most one lease.
-func (s *shards) leave() {
+// leave returns once every callback has. They run until veena has chosen their successors, but for at most that long,
+// or one lease if it is 0.
+func (s *shards) leave(wait time.Duration) {
 	s.mu.Lock()
 	s.leaving = true
-	timer := time.AfterFunc(s.lease, func() {
+	for _, each := range s.slots {
+		s.advance(each)
+	}
+	timer := time.AfterFunc(cmp.Or(wait, s.lease), func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, each := range s.slots {

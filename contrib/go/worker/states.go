@@ -7,6 +7,7 @@ import (
 )
 
 const (
+	stateWarming  = "warming"
 	stateStarting = "starting"
 	stateRunning  = "running"
 	stateFailed   = "failed" // It lasts until a later call runs.
@@ -47,17 +48,28 @@ func (s *shards) markRunning(each *slot, c *call) {
 // setState asks for a heartbeat if veena knows another state. The caller holds the lock.
 func (s *shards) setState(each *slot, state, failure string) {
 	each.state, each.failure = state, failure
-	s.hasRun = s.hasRun || state == stateRunning
-	s.hasFailed = s.hasFailed || state == stateFailed
-	if each.hasNews() {
+	if s.hasNews(each) {
 		s.onNews()
 	}
 }
 
-// hasNews is never true with a server that lists no states, because that server would reject them.
-func (each *slot) hasNews() bool {
+// stateToReport hides a warm-up from servers that would reject that state.
+func (s *shards) stateToReport(each *slot) string {
+	if each.state == stateWarming && !s.acceptsWarming.Load() {
+		return stateStarting
+	}
+	return each.state
+}
+
+func (s *shards) hasNews(each *slot) bool {
 	g := each.grant
-	return g != nil && !g.Release && each.released == nil && g.State != "" && g.State != each.state
+	if g == nil || g.Release || each.released != nil {
+		return false
+	}
+	if g.IsWarming {
+		return each.state != stateWarming
+	}
+	return g.State != s.stateToReport(each)
 }
 
 // states returns the field of that name for the next heartbeat.
@@ -65,16 +77,9 @@ func (s *shards) states() (list []stateReport) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, each := range s.slots {
-		if g := each.grant; each.hasNews() && len(list) < maxItems {
-			list = append(list, stateReport{g.Topic, g.Number, g.Token, each.state, each.failure})
+		if g := each.grant; s.hasNews(each) && len(list) < maxItems {
+			list = append(list, stateReport{g.Topic, g.Number, g.Token, s.stateToReport(each), each.failure})
 		}
 	}
 	return list
-}
-
-// seemReady is the readiness for servers before 0.5.0, which do not decide it.
-func (s *shards) seemReady() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.hasRun || !s.hasFailed && len(s.slots) == 0
 }

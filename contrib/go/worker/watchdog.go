@@ -75,19 +75,11 @@ func (s *shards) checkWatchdog(each *slot, now time.Duration) {
 		s.watchdogGrace)
 }
 
-// exitForHang does not rely on the log, which may be what the callback hangs on.
 func (s *shards) exitForHang(c *call) {
-	logged := make(chan struct{})
-	go func() {
-		defer close(logged)
+	s.exitAfterLog(lastLogTimeout, func() {
 		var stacks strings.Builder
 		_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // A Builder does not fail.
 		s.log.Printf("veena: %s/%d: the callback has not returned after it missed the watchdog; exiting\n%s",
 			c.grant.Topic, c.grant.Number, &stacks)
-	}()
-	select {
-	case <-logged:
-	case <-time.After(lastLogTimeout):
-	}
-	s.exit(1)
+	})
 }

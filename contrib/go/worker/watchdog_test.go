@@ -69,7 +69,7 @@ func TestMissedWatchdogFailsAtOnceButReleasesAfterTheReturn(t *testing.T) {
 
 func TestRareMissesDoNotAddUp(t *testing.T) {
 	s, calls, _ := newWatched(time.Hour)
-	for i := 0; i < maxAttempts; i++ {
+	for range maxAttempts {
 		list(s, running)
 		c := <-calls
 		checkAt(s, boottime.Now()+time.Minute)

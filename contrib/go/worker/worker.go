@@ -1,12 +1,15 @@
 // Package worker runs one callback for each owned shard of a stateless topic. It implements docs/reference/workers.md.
 //
-// At most one worker holds a shard under a valid lease. A process that freezes can still act after its lease has ended,
-// so pass [Shard.Token] with every write, and let the store reject a token below the highest that it has seen.
+// At most one worker holds a shard under a valid lease. A callback that has not returned shortly before its lease ends,
+// ends the process, so run the program under a supervisor. A process that freezes can still act after its lease has
+// ended, so pass [Shard.Token] with every write, and let the store reject a token below the highest that it has seen.
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log"
 	"os"
 	"regexp"
@@ -20,7 +23,7 @@ import (
 type Config struct {
 	// Veena needs the credentials of a user with the grant "work" on the topics.
 	Veena client.Config
-	// Topics are the stateless topics to serve. They need not exist yet.
+	// Topics are the stateless topics to serve, by name or with a pattern such as "tenant.*". They need not exist yet.
 	Topics []string
 	// Name is the start of the worker's id, by default the host name. It need not be unique, but should survive a
 	// restart, because veena remembers crashes by name.
@@ -47,6 +50,16 @@ type Config struct {
 	WatchdogGrace time.Duration
 	// Probe, if set, reports whether this worker is ready.
 	Probe *Probe
+	// WarmTimeout limits each warm-up of [RunWarm], by default to 10 minutes.
+	WarmTimeout time.Duration
+	// WarmLimit is how many moves may warm up here at once, from 1 to 1,024. The default is 4.
+	WarmLimit int
+	// HandoverWait is how long a worker that leaves keeps its shards running while their successors are chosen and warm
+	// up. The default is one lease.
+	HandoverWait time.Duration
+	// OutliveLease keeps the process running although a callback has not returned by the end of its lease. The shard
+	// can then run in two processes, so set it only if the store checks the token of every write.
+	OutliveLease bool
 }
 
 // Shard is one ownership of a partition.
@@ -57,12 +70,15 @@ type Shard struct {
 	Count int `json:"count"`
 	// Token is the fencing token. Each new owner of the shard has a higher one.
 	Token uint64 `json:"token"`
+	// Labels are those that the topic had when this call began. A change does not end the call.
+	Labels Labels `json:"-"`
 }
 
 // Func works on a shard until ctx ends, and returns only when all of that work has stopped. In a planned handover the
 // next owner waits for the return. If the lease cannot be renewed, ctx ends when a quarter of it is left, which is
 // 2.25 seconds by default. ctx.Err reads the clock, so it is accurate even just after the process was frozen. That
-// holds only for ctx itself: ctx.Done and derived contexts can lag behind it for a moment.
+// holds only for ctx itself: ctx.Done and derived contexts can lag behind it for a moment. If the function has not
+// returned when a tenth of its lease is left, the process exits with status 1; see [Config.OutliveLease].
 //
 // A return before ctx has ended is a failure, with or without an error. The function is then called again after a
 // delay. After three failures in a row the shard is reported, and offered to another worker. Calls for one shard never
@@ -87,11 +103,19 @@ func defaultName() string {
 // It fails if the configuration is invalid, or if veena refuses the first registration. It retries every later failure.
 // After ctx has ended, an error means that veena could not be reached, and moves the shards when their lease runs out.
 func Run(ctx context.Context, config Config, work Func) error {
+	return run(ctx, config, nil, work)
+}
+
+func run(ctx context.Context, config Config, warmer *Warmer[any], work Func) error {
 	if len(config.Topics) == 0 || work == nil {
 		return errors.New("veena: a worker needs a topic and a function")
 	}
-	if config.Watchdog < 0 || config.WatchdogGrace < 0 {
-		return errors.New("veena: Watchdog and WatchdogGrace must not be negative")
+	if config.Watchdog < 0 || config.WatchdogGrace < 0 || config.WarmTimeout < 0 || config.HandoverWait < 0 {
+		return errors.New("veena: Watchdog, WatchdogGrace, WarmTimeout and HandoverWait must not be negative")
+	}
+	config.WarmLimit = cmp.Or(config.WarmLimit, defaultWarmLimit)
+	if config.WarmLimit < 1 || config.WarmLimit > maxWarmLimit {
+		return fmt.Errorf("veena: WarmLimit must be from 1 to %d", maxWarmLimit)
 	}
 	if config.WatchdogGrace == 0 {
 		config.WatchdogGrace = defaultWatchdogGrace
@@ -111,6 +135,9 @@ func Run(ctx context.Context, config Config, work Func) error {
 	w.shards = newShards(work, config.Log, w.notify)
 	w.shards.reportsRunning = config.ReportsRunning
 	w.shards.watchdog, w.shards.watchdogGrace = config.Watchdog, config.WatchdogGrace
+	w.shards.warmer = warmer
+	w.shards.warmTimeout = cmp.Or(config.WarmTimeout, defaultWarmTimeout)
+	w.shards.outliveLease = config.OutliveLease
 	if config.Probe != nil {
 		config.Probe.worker.Store(w)
 	}
@@ -121,18 +148,16 @@ func Run(ctx context.Context, config Config, work Func) error {
 	// The session outlives ctx, because a handover needs heartbeats.
 	background, stop := context.WithCancel(context.Background())
 	var tasks sync.WaitGroup
-	for _, task := range []func(context.Context){w.keepSession, w.pollChanges, w.reportLoad, w.shards.watchLease} {
-		tasks.Add(1)
-		go func(task func(context.Context)) {
-			defer tasks.Done()
-			task(background)
-		}(task)
+	for _, task := range []func(context.Context){w.keepSession, w.pollChanges, w.reportLoad, w.shards.watchLease,
+		w.shards.enforceDeadlines} {
+		tasks.Go(func() { task(background) })
 	}
 	<-ctx.Done()
 	w.leaving.Store(true)
 	w.notify()
-	w.shards.leave()
+	w.shards.leave(config.HandoverWait)
 	stop()
 	tasks.Wait()
+	defer w.shards.awaitWarmups()
 	return w.deregister()
 }

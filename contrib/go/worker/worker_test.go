@@ -52,14 +52,14 @@ func newScript() (*shards, chan scripted) {
 	}, quiet, func() {}), calls
 }
 
-func list(s *shards, g grant) { s.update([]grant{g}, boottime.Now(), time.Hour) }
+func list(s *shards, g grant) { s.update([]grant{g}, nil, boottime.Now(), time.Hour) }
 
 func finish(s *shards, c scripted, err error) {
 	c.result <- err
 	s.calls.Wait()
 }
 
-var first = grant{Shard: Shard{"jobs", 0, 4, 7}}
+var first = grant{Shard: Shard{Topic: "jobs", Number: 0, Count: 4, Token: 7}}
 
 func TestReleaseWaitsForTheReturn(t *testing.T) {
 	s, calls := newScript()
@@ -77,7 +77,7 @@ func TestReleaseWaitsForTheReturn(t *testing.T) {
 }
 
 func TestCallsOfOneShardDoNotOverlap(t *testing.T) {
-	for _, next := range []Shard{{"jobs", 0, 4, 8}, {"jobs", 0, 8, 7}} {
+	for _, next := range []Shard{{Topic: "jobs", Count: 4, Token: 8}, {Topic: "jobs", Count: 8, Token: 7}} {
 		s, calls := newScript()
 		list(s, first)
 		c := <-calls
@@ -99,7 +99,7 @@ func TestErrReadsTheClock(t *testing.T) {
 		g := grant{Shard: first.Shard, WriteWithoutLease: unleased}
 		list(s, g)
 		c := <-calls
-		s.update([]grant{g}, boottime.Now()-46*time.Minute, time.Hour)
+		s.update([]grant{g}, nil, boottime.Now()-46*time.Minute, time.Hour)
 		if (c.ctx.Err() == nil) != unleased {
 			t.Fatalf("write_without_lease is %v, and Err is %v", unleased, c.ctx.Err())
 		}
@@ -143,7 +143,7 @@ func TestRunningIsReportedUntilVeenaKnowsIt(t *testing.T) {
 	s.reportsRunning = true
 	list(s, grant{Shard: first.Shard, State: stateStarting})
 	c := <-calls
-	if s.states() != nil || s.seemReady() {
+	if s.states() != nil {
 		t.Fatal("the shard does not run yet")
 	}
 	derived, cancel := context.WithCancel(c.ctx)
@@ -183,15 +183,6 @@ func TestLoadIsReportedNoMoreOftenThanTheServerAsks(t *testing.T) {
 	}
 }
 
-// joined is what errors.Join returns from Go 1.20 on. The vet of Go 1.19 refuses this Unwrap on an error type itself.
-type (
-	joined struct{ parts }
-	parts  []error
-)
-
-func (j joined) Error() string  { return fmt.Sprint([]error(j.parts)) }
-func (p parts) Unwrap() []error { return p }
-
 func TestFailedStopIsLogged(t *testing.T) {
 	lost := errors.New("the last upload failed")
 	for _, each := range []struct {
@@ -201,16 +192,16 @@ func TestFailedStopIsLogged(t *testing.T) {
 		{nil, false},
 		{context.Canceled, false},
 		{fmt.Errorf("query: %w", context.Canceled), false},
-		{joined{parts{context.Canceled, context.Canceled}}, false},
+		{errors.Join(context.Canceled, context.Canceled), false},
 		{lost, true},
-		{fmt.Errorf("close: %w", joined{parts{context.Canceled, lost}}), true},
+		{fmt.Errorf("close: %w", errors.Join(context.Canceled, lost)), true},
 	} {
 		var logged strings.Builder
 		s, calls := newScript()
 		s.log = log.New(&logged, "", 0)
 		list(s, first)
 		c := <-calls
-		s.update(nil, boottime.Now(), time.Hour)
+		s.update(nil, nil, boottime.Now(), time.Hour)
 		finish(s, c, each.err)
 		if strings.Contains(logged.String(), "jobs/0 stopped with") != each.isLogged {
 			t.Errorf("%v: got %q", each.err, &logged)

@@ -20,6 +20,9 @@ users: []
 # For example, {kind: topic, name: orders, replicas: 3} or {kind: policy, name: placement, source: "..."}.
 # A topic that has grown beyond its `partitions` stays as large.
 load: []
+# Whether `load` and `users` may lower a topic's replicas, min_in_sync or retention, grow a Redis topic, or lock out
+# live members. Otherwise such an upgrade fails before it changes anything, and its job's log names the effect.
+acceptDataLoss: false
 
 storage:
   size: 10Gi
@@ -77,12 +80,12 @@ clusterDomain: cluster.local
 
 credentials:
   # A Secret with the keys `admin` (the password) and `secret` (at least 32 bytes). Empty generates one, once.
-  # Required with `helm template` and Argo CD, which would generate a new one each time.
+  # Required with `helm template` and Argo CD.
   existingSecret: ""
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. Empty generates a CA and a certificate, once.
-  # Required with `helm template` and Argo CD, which would generate new ones each time.
+  # Required with `helm template` and Argo CD.
   existingSecret: ""
   # Change this number to renew the generated certificate.
   generation: 1
@@ -107,5 +110,7 @@ restore:
 prometheus:
   # Create a PodMonitor and a PrometheusRule for the Prometheus Operator.
   enabled: false
+  # The entry of `users` that Prometheus logs in as. It needs the grant `observe`.
+  user: prometheus
   # Labels by which your Prometheus selects them.
   labels: {}

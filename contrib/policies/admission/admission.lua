@@ -1,8 +1,8 @@
 --!veena 2
 -- Example admission rules: protected topics, naming and quotas. Keep the ones that you need.
 --
--- Each rule returns a reason to reject the request, or nothing. The user admin bypasses admission, so a mistake here
--- cannot lock you out.
+-- Each rule returns a reason to reject the request, or nothing. The rules bind the user admin too, who can still
+-- replace or pause them.
 
 local admission = {
   params = { -- change them with `veena policy set admission NAME=VALUE`
@@ -25,7 +25,7 @@ local function protected(cluster, request)
   elseif request.op == "topic.delete" then
     return topic.name .. " is protected"
   elseif request.op == "topic.alter" and type(labels) == "table" and labels.protected ~= nil then
-    return "only admin can change the protection of " .. topic.name
+    return "the protection of " .. topic.name .. " cannot be changed"
   end
 end
 

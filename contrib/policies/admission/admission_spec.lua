@@ -19,7 +19,7 @@ describe("admission", function()
   it("keeps protected topics, and their protection", function()
     assert.equal("pay.orders is protected", refusal("topic.delete", { topic = "pay.orders" }))
     assert.is_nil(refusal("topic.delete", { topic = "pay.log" }))
-    assert.matches("only admin",
+    assert.matches("cannot be changed",
       refusal("topic.alter", { topic = "pay.orders", body = { labels = { protected = "no" } } }))
     assert.is_nil(refusal("topic.alter", { topic = "pay.orders", body = { labels = { owner = "ann" } } }))
   end)

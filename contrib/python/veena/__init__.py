@@ -3,7 +3,9 @@ from .aio import AsyncWork
 from .client import Client, Error
 from .load import Load
 from .routes import Route, Routes, shard_of
-from .shards import Run, Shard, Work
+from .run import Run, Shard, Work
+from .warmup import Discard, Warm
 from .worker import Worker
 
-__all__ = ["AsyncWork", "Client", "Error", "Load", "Route", "Routes", "Run", "Shard", "Work", "Worker", "shard_of"]
+__all__ = ["AsyncWork", "Client", "Discard", "Error", "Load", "Route", "Routes", "Run", "Shard", "Warm", "Work",
+           "Worker", "shard_of"]

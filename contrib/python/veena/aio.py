@@ -1,16 +1,19 @@
 """Run the work of each shard as an asyncio task. The heartbeats stay in threads, so a busy loop keeps its lease."""
-from __future__ import annotations
-
 import asyncio
+import contextlib
 import inspect
-from typing import Any, Callable, Coroutine
+from asyncio import FIRST_COMPLETED
+from collections.abc import Callable, Coroutine
+from typing import Any
 
+from .deadline import now
 from .offspring import Offspring
-from .shards import Run, Shard
+from .run import Run, Shard
 
-POLL_S = 0.1
+POLL_S = 0.1  # for what a task that has ended has left behind
+PULSE_S = 0.2  # how often a loop that turns feeds the watchdog
 
-AsyncWork = Callable[[Shard, Run], Coroutine[Any, Any, None]]
+type AsyncWork = Callable[[Shard, Run], Coroutine[Any, Any, None]]
 
 
 async def wait_despite_cancellation(future: asyncio.Future[Any], on_cancel: Callable[[], object]) -> bool:
@@ -25,54 +28,106 @@ async def wait_despite_cancellation(future: asyncio.Future[Any], on_cancel: Call
     return is_cancelled
 
 
-async def _contain_exit(coroutine: Coroutine[Any, Any, None], offspring: Offspring) -> None:
+async def _contain_exit(coroutine: Coroutine[Any, Any, Any], offspring: Offspring | None) -> Any:
     """As in a thread, sys.exit() ends only this shard's work. asyncio would stop the whole loop."""
-    offspring.track()
+    if offspring:
+        offspring.track()
     try:
-        await coroutine
+        return await coroutine
     except SystemExit as error:
         raise RuntimeError(f"the work called sys.exit({error.code!r})") from error
 
 
-def _count_cancellations(task: asyncio.Future[Any]) -> int:
-    """It is always 0 before Python 3.11. Before 3.13, it includes those from a TaskGroup that failed long ago."""
-    return int(getattr(task, "cancelling", int)())
+class Loop:
+    """Runs the coroutines that a program's functions return. Its public methods block the calling thread."""
+
+    def __init__(self) -> None:
+        self.loop: asyncio.AbstractEventLoop | None = None
+        self._observers: set[Callable[[float], None]] = set()
+        self._pulse: asyncio.TimerHandle | None = None
+
+    def finish_work(self, result: object, run: Run) -> None:
+        if inspect.iscoroutine(result):
+            self._finish(result, lambda: self._supervise(result, run))
+
+    def finish_call(self, result: object, run: Run | None) -> Any:
+        """Returns the result of a warm-up or a cleanup. The tasks that it starts may be a part of that, and go on."""
+        if not inspect.iscoroutine(result):
+            return result
+        return self._finish(result, lambda: self._await_call(result, run))
+
+    def _finish(self, coroutine: Coroutine[Any, Any, Any], wrap: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
+        if self.loop is None:
+            coroutine.close()
+            raise TypeError("work that returns a coroutine needs `await worker.run_async()`")
+        return asyncio.run_coroutine_threadsafe(wrap(), self.loop).result()
+
+    def _beat(self) -> None:
+        """One timer serves all shards, because a timer for each would keep an idle loop busy."""
+        time = now()
+        for observe in self._observers:
+            observe(time)
+        self._pulse = asyncio.get_running_loop().call_later(PULSE_S, self._beat) if self._observers else None
+
+    async def _await_call(self, coroutine: Coroutine[Any, Any, Any], run: Run | None) -> Any:
+        task = asyncio.create_task(_contain_exit(coroutine, None))
+        if run:
+            _watch_stop(run).add_done_callback(lambda _: task.cancel())
+        await wait_despite_cancellation(task, lambda: None)  # A loop that shuts down cancels the task too.
+        return task.result()
+
+    async def _supervise(self, coroutine: Coroutine[Any, Any, None], run: Run) -> None:
+        """Returns only when the task and all that it has started have ended, because the shard is released then."""
+        offspring = Offspring()
+        task = asyncio.create_task(_contain_exit(coroutine, offspring))
+        stopped = _watch_stop(run)
+        cancelled: set[asyncio.Task[Any]] = set()  # A second cancellation would cut a task's cleanup short.
+        survived: dict[asyncio.Task[Any], int] = {}  # the cancellations that each child had while the run was active
+
+        def observe(time: float) -> None:
+            nonlocal survived
+            if task.done():
+                return
+            run._feed_by_default(time)
+            if offspring.tasks and not run._stopped.is_set():
+                survived = {each: each.cancelling() for each in offspring.tasks}
+
+        self._observers.add(observe)
+        task.add_done_callback(lambda _: self._observers.remove(observe))
+        self._pulse = self._pulse or asyncio.get_running_loop().call_later(PULSE_S, self._beat)
+        while not task.done() or offspring.tasks or offspring.calls:
+            if task.done():
+                # A call may wait for the run to stop. The loop no longer feeds the watchdog, which bounds the wait.
+                run._on_end(run, None if task.cancelled() else task.exception())
+                orphans = offspring.list_orphans() - cancelled
+                due = {each for each in orphans if each.cancelling() <= survived.get(each, 0)}
+            else:
+                due = {task} - cancelled if stopped.done() else set()
+            for each in due:
+                each.cancel()
+            cancelled |= due
+            try:
+                if task.done():
+                    await asyncio.wait(offspring.tasks | offspring.calls, timeout=POLL_S)
+                else:
+                    await asyncio.wait({task} if stopped.done() else {task, stopped}, return_when=FIRST_COMPLETED)
+            except asyncio.CancelledError:  # A loop that shuts down has cancelled every task.
+                cancelled |= {task} | offspring.tasks
+                run._stop()
+        if not task.cancelled():
+            task.result()
 
 
-async def _supervise(coroutine: Coroutine[Any, Any, None], run: Run) -> None:
-    """Returns only when the task and all that it has started have ended, because the shard is released then."""
-    offspring = Offspring()
-    task = asyncio.ensure_future(_contain_exit(coroutine, offspring))
-    cancelled: set[asyncio.Future[Any]] = set()  # A second cancellation would cut a task's cleanup short.
-    survived: dict[asyncio.Future[Any], int] = {}  # the cancellations that each child had while the run was active
-    while not task.done() or offspring.tasks or offspring.calls:
-        if task.done():
-            # A call may be waiting for the run to stop. The loop no longer feeds the watchdog, which bounds the wait.
-            run._on_end(run, None if task.cancelled() else task.exception())
-            due = {each for each in offspring.list_orphans() - cancelled
-                   if _count_cancellations(each) <= survived.get(each, 0)}
-        else:
-            run._feed_by_default()
-            if run.is_active():
-                survived = {each: _count_cancellations(each) for each in offspring.tasks}
-            due = set() if run.is_active() or task in cancelled else {task}
-        for each in due:
-            each.cancel()
-        cancelled |= due
-        try:
-            await asyncio.wait(offspring.tasks | offspring.calls if task.done() else {task}, timeout=POLL_S)
-        except asyncio.CancelledError:  # A loop that shuts down has cancelled every task.
-            cancelled |= {task} | offspring.tasks
-            run._stopped.set()
-    if not task.cancelled():
-        task.result()
+def _watch_stop(run: Run) -> asyncio.Future[None]:
+    """Returns a future that is done once the run has to stop."""
+    loop = asyncio.get_running_loop()
+    stopped = loop.create_future()
 
+    def notify() -> None:
+        with contextlib.suppress(RuntimeError):  # The loop has closed.
+            loop.call_soon_threadsafe(stopped.cancel)
 
-def finish(result: object, run: Run, loop: asyncio.AbstractEventLoop | None) -> None:
-    """If the work function has returned a coroutine, runs it on the loop until it ends. It blocks the caller."""
-    if not inspect.iscoroutine(result):
-        return
-    if loop is None:
-        result.close()
-        raise TypeError("work that returns a coroutine needs `await worker.run_async()`")
-    asyncio.run_coroutine_threadsafe(_supervise(result, run), loop).result()
+    run._on_stop = notify
+    if not run.is_active():
+        notify()
+    return stopped

@@ -1,16 +1,13 @@
 """Requests to a veena cluster: credentials, TLS, and failover between its servers."""
-from __future__ import annotations
-
 import base64
 import contextlib
-import contextvars
-import functools
 import http.client
 import json
 import os
 import re
 import ssl
-from typing import Any, Callable, Iterator, Mapping, NoReturn, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
+from typing import Any, Never, Self
 
 from . import hedge
 from .connection import Unsent, port_of
@@ -19,10 +16,6 @@ from .servers import Servers, Target
 DEFAULT_URL = "http://127.0.0.1:7942"
 TIMEOUT_S = 3.0
 UNUSABLE = ("no_leader", "not_ready", "stale", "stopped", "other_cluster")  # The server cannot serve this client.
-URLS_IN_PICKLE = "_Client__urls"  # A pickle of 0.7.0 has its list here, and possibly an older one in its Servers.
-
-# The path of a request that `keeps_lease`, while it passes through an override of `request` without that keyword.
-lease_path: contextvars.ContextVar[str | None] = contextvars.ContextVar("veena_lease_path", default=None)
 
 
 class Error(Exception):
@@ -57,10 +50,10 @@ def _bearer(token: str) -> str:
     return "Bearer " + token.strip()
 
 
-def _parse_url(text: str) -> str:
+def _parse_url(text: str, cacert: str) -> str:
     url = text.strip().rstrip("/")
     if "://" not in text:
-        url = "http://" + url
+        url = ("https://" if cacert else "http://") + url
     if "@" in url:
         raise ValueError("a server URL must not contain a login; use VEENA_USER and VEENA_PASSWORD")
     if not re.match(r"https?://[^/\s]", url):
@@ -69,12 +62,12 @@ def _parse_url(text: str) -> str:
     return url
 
 
-def _parse_urls(urls: str | Sequence[str]) -> list[str]:
+def _parse_urls(urls: str | Sequence[str], cacert: str) -> list[str]:
     if isinstance(urls, str):
         urls = urls.replace(",", " ").split()
     if not urls:
         raise ValueError("no server URL is configured")
-    return [_parse_url(url) for url in urls]
+    return [_parse_url(url, cacert) for url in urls]
 
 
 def _read_json(response: http.client.HTTPResponse) -> Any:
@@ -97,18 +90,19 @@ class Client:
     """The servers of a cluster, and the credentials for it. Threads may share one.
 
     `token_file` takes precedence over `token`, and that over `user`. `cacert` names a file with the only CAs to trust.
+    With it, an address without a scheme means HTTPS.
     Both files are read for every request, so the token and the CA can be rotated.
     Without `learn_servers`, a worker keeps to `urls`, and does not use the other servers that veena lists.
     """
 
     def __init__(self, urls: str | Sequence[str], *, token_file: str = "", token: str = "", user: str = "",
                  password: str = "", cacert: str = "", learn_servers: bool = True) -> None:
-        parsed = _parse_urls(urls)
+        parsed = _parse_urls(urls, cacert)
         self._servers = Servers(parsed, learn_servers)
+        self._token_file, self._cacert = token_file, cacert
         # A subclass may store the list itself. Its `urls` may also be read-only, or need attributes that it sets later.
         with contextlib.suppress(AttributeError):
             self.urls = parsed
-        self._token_file, self._cacert = token_file, cacert
         self._authorization = ""
         self._trusted: str | None = None  # the contents of `cacert` that are in use
         if token_file:
@@ -121,7 +115,7 @@ class Client:
             self._load_trust()
 
     @classmethod
-    def from_env(cls) -> Client:
+    def from_env(cls) -> Self:
         """Reads the same VEENA_* variables as the veena command, including those that client.env sets."""
         token_file, token = os.getenv("VEENA_TOKEN_FILE", ""), os.getenv("VEENA_TOKEN", "")
         password_file, password = os.getenv("VEENA_PASSWORD_FILE", ""), os.getenv("VEENA_PASSWORD", "")
@@ -130,23 +124,9 @@ class Client:
         learning = os.getenv("VEENA_LEARN_SERVERS") or "on"
         if learning not in ("on", "off"):
             raise ValueError("VEENA_LEARN_SERVERS must be on or off")
-        create = functools.partial(cls, os.getenv("VEENA_URL", DEFAULT_URL), token_file=token_file, token=token,
-                                   user=os.getenv("VEENA_USER", ""), password=password,
-                                   cacert=os.getenv("VEENA_CACERT", ""))
-        try:
-            return create(learn_servers=learning == "on")
-        except TypeError as error:  # The constructor of a subclass that was written for 0.5.0 lacks that keyword.
-            if "learn_servers" not in str(error):
-                raise
-        client = create()
-        if learning == "off":
-            client._servers.may_learn = False
-        return client
-
-    @functools.cached_property
-    def _servers(self) -> Servers:
-        """Only a pickle of 0.5.0 comes here, and a test double that does not call __init__."""
-        return Servers(vars(self).get("urls", []), may_learn=True)
+        return cls(os.getenv("VEENA_URL", DEFAULT_URL), token_file=token_file, token=token,
+                   user=os.getenv("VEENA_USER", ""), password=password, cacert=os.getenv("VEENA_CACERT", ""),
+                   learn_servers=learning == "on")
 
     @property
     def urls(self) -> list[str]:
@@ -154,21 +134,14 @@ class Client:
 
         Copies of a client share their servers, and what they learn about them, until one is assigned others.
         """
-        return vars(self).get(URLS_IN_PICKLE) or self._servers.urls
+        return self._servers.urls
 
     @urls.setter
     def urls(self, urls: Sequence[str]) -> None:
-        parsed = _parse_urls(urls)
+        parsed = _parse_urls(urls, self._cacert)
         if isinstance(urls, list) and urls == parsed:
             parsed = urls  # The caller may change it later.
         self._servers = self._servers.with_urls(parsed)
-        vars(self).pop(URLS_IN_PICKLE, None)
-
-    def __copy__(self) -> Client:
-        """Copies the attributes as in 0.7.0, whatever a subclass does about pickling."""
-        other = object.__new__(type(self))
-        vars(other).update(vars(self))
-        return other
 
     def count_addresses(self) -> int:
         """Returns how many requests it takes to try every configured address."""
@@ -182,8 +155,6 @@ class Client:
         heartbeat, or its probe before one. These have their own connection, and the client learns the servers from the
         response to a POST. Behind a load balancer, one with the header X-Veena-Session is repeated while it waits.
         """
-        marked_path = lease_path.get()
-        keeps_lease = keeps_lease or marked_path is not None and marked_path in path
         data = None if body is None else json.dumps(body).encode()
         learns = {"X-Veena-Learns": "true"} if keeps_lease and self._servers.learns else {}
 
@@ -199,7 +170,7 @@ class Client:
             return hedge.call(send, timeout or TIMEOUT_S)
         return send()
 
-    def watch(self, path: str, handle: Callable[[Any], None], *, timeout: float | None) -> NoReturn:
+    def watch(self, path: str, handle: Callable[[Any], None], *, timeout: float | None) -> Never:
         """Opens a stream once, and calls `handle` for each event, with the cluster's id added as "cluster".
 
         Raises Error when the stream ends or is silent for `timeout` seconds. The next request goes to another server.
@@ -218,7 +189,7 @@ class Client:
             raise Error("the stream has ended")
 
     @contextlib.contextmanager
-    def _use_server(self, keeps_lease: bool, is_stream: bool) -> Iterator[Target]:
+    def _use_server(self, keeps_lease: bool, is_stream: bool) -> Generator[Target]:
         """Yields where a request goes, and decides from its outcome where the next one does."""
         self._reload_files()
         target = self._servers.pick(self.urls, keeps_lease, is_stream)
@@ -226,10 +197,10 @@ class Client:
             yield target
         except Unsent as error:
             target.connection.close()
-            raise Error(f"{target.connection.url.partition('://')[2]}: {error}") from error.__cause__
+            raise Error(f"{target.connection.name}: {error}") from error.__cause__
         except (OSError, http.client.HTTPException, ValueError) as error:
             self._move_on(target, Error(""), is_reusable=False)
-            raise Error(f"{target.connection.url.partition('://')[2]}: {error}") from error
+            raise Error(f"{target.connection.name}: {error}") from error
         except Error as error:
             self._move_on(target, error, is_reusable=error.status is not None)
             raise

@@ -1,23 +1,22 @@
 """One HTTP connection to a server, directly or through the proxy that the environment names."""
-from __future__ import annotations
-
 import base64
 import contextlib
 import errno
 import http.client
+import ipaddress
+import os
 import socket
 import ssl
 import time
 import urllib.parse
-import urllib.request
-from typing import Any, Mapping
+from collections.abc import Mapping
+from typing import Any
 
 from .names import Names, is_loopback_host
 
 CONNECT_TIMEOUT_S = 3.0
 FALLBACK_S = 0.5  # how long one address of a name may hang before the next is tried
 IDLE_MAX_S = 30.0  # less than the server's limit
-PARTIAL_CHAIN = 0x80000  # ssl.VERIFY_X509_PARTIAL_CHAIN, which Python 3.9 lacks
 
 
 class Unsent(Exception):
@@ -31,7 +30,7 @@ def make_context(pem: str | None) -> ssl.SSLContext:
         context.load_default_certs()
     else:
         context.load_verify_locations(cadata=pem)
-    context.verify_flags |= PARTIAL_CHAIN
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
 
 
@@ -44,10 +43,32 @@ def port_of(url: str) -> int:
     return parts.port or (443 if parts.scheme == "https" else 80)
 
 
+def _getenv_in_any_case(name: str) -> str:
+    return os.getenv(name) or os.getenv(name.upper(), "")
+
+
+def _is_exempt(url: str, item: str) -> bool:
+    """Whether this item of no_proxy is the server's name, a domain above it, its address, or a network with that."""
+    host = host_of(url).rstrip(".")
+    if item in ("*", urllib.parse.urlsplit(url).netloc.lower()):
+        return True
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return f".{host}".endswith("." + item.strip("."))
+    try:
+        return address in ipaddress.ip_network(item, strict=False)
+    except ValueError:
+        return False
+
+
 def find_proxy(url: str) -> str | None:
-    parts = urllib.parse.urlsplit(url)
-    proxy = urllib.request.getproxies().get(parts.scheme)
-    if not proxy or is_loopback_host(host_of(url)) or urllib.request.proxy_bypass(parts.netloc):
+    """Reads the variables as the veena command does. urllib knows neither all_proxy nor networks."""
+    proxy = _getenv_in_any_case("https_proxy") if url.startswith("https:") else os.getenv("http_proxy")
+    proxy = proxy or _getenv_in_any_case("all_proxy")
+    if not proxy or proxy.startswith("socks") or is_loopback_host(host_of(url)):
+        return None
+    if any(_is_exempt(url, item) for item in _getenv_in_any_case("no_proxy").lower().replace(",", " ").split()):
         return None
     return proxy if "://" in proxy else "http://" + proxy
 
@@ -66,6 +87,9 @@ class Connection:
     def __init__(self, url: str, names: Names, context: ssl.SSLContext | None, proxy: str | None,
                  only_ip: str = "") -> None:
         self.url = url
+        self.name = url.partition("://")[2]  # for errors
+        if proxy:
+            self.name += f" through the proxy {host_of(proxy)}:{port_of(proxy)}"
         self.ip = ""  # that it has connected to
         self._socket: socket.socket | None = None
         self._used = time.monotonic()

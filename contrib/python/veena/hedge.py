@@ -2,12 +2,11 @@
 
 A load balancer may choose a server for each request, and keeps choosing a frozen one until its checks have failed.
 """
-from __future__ import annotations
-
 import contextlib
 import threading
+from collections.abc import Callable
 from concurrent import futures
-from typing import Any, Callable
+from typing import Any
 
 SENDS = 6  # within one timeout
 

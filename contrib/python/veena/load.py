@@ -1,16 +1,15 @@
 """Load reports; see docs/reference/load.md."""
-from __future__ import annotations
-
 import re
-from typing import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
-from .shards import Json, Shard, log
+from .run import Json, Shard
+from .shards import log
 
 ITEMS_MAX = 1000  # per request
 NUMBERS_MAX, VALUE_MAX = 16, 1e19
 NAME = re.compile(r"(?!age_s$)[a-z][a-z0-9_]{0,31}")
 
-Load = Callable[[Shard], Mapping[str, float]]
+type Load = Callable[[Shard], Mapping[str, float]]
 
 
 def _measure(load: Load, shard: Shard) -> dict[str, float]:

@@ -1,6 +1,4 @@
 """The IP addresses of host names, in the order to try. The last good ones are kept for a DNS outage."""
-from __future__ import annotations
-
 import ipaddress
 import math
 import socket
@@ -14,10 +12,9 @@ LOOKUP_WAIT_S = 0.25  # After this, a connection uses the last known addresses a
 
 def _parse_ip(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     try:
-        ip = ipaddress.ip_address(host)
+        return ipaddress.ip_address(host)
     except ValueError:
         return None
-    return ip.ipv4_mapped or ip if isinstance(ip, ipaddress.IPv6Address) else ip
 
 
 def is_loopback_host(host: str) -> bool:

@@ -2,12 +2,11 @@
 
 asyncio has no hook for executors, so two methods of the loop are wrapped. Outside a shard's context, they do as before.
 """
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextvars
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 _current: contextvars.ContextVar[Offspring | None] = contextvars.ContextVar("veena_offspring", default=None)
 
@@ -16,16 +15,16 @@ class Offspring:
     """What one run has started, directly or through its other tasks, and has not ended yet."""
 
     def __init__(self) -> None:
-        self.tasks: set[asyncio.Future[Any]] = set()
+        self.tasks: set[asyncio.Task[Any]] = set()
         self.calls: set[asyncio.Future[Any]] = set()  # Each is done once its function has returned, or cannot start.
-        self._parents: dict[asyncio.Future[Any], asyncio.Future[Any] | None] = {}
+        self._parents: dict[asyncio.Task[Any], asyncio.Task[Any] | None] = {}
 
-    def add_task(self, task: asyncio.Future[Any], parent: asyncio.Future[Any] | None) -> None:
+    def add_task(self, task: asyncio.Task[Any], parent: asyncio.Task[Any] | None) -> None:
         self._parents[task] = parent
         task.add_done_callback(self._parents.pop)
         _keep_until_done(self.tasks, task)
 
-    def list_orphans(self) -> set[asyncio.Future[Any]]:
+    def list_orphans(self) -> set[asyncio.Task[Any]]:
         """Returns the tasks whose parent has ended. Any other may be a part of its parent's cleanup."""
         return {task for task, parent in self._parents.items() if parent not in self.tasks}
 
@@ -42,7 +41,7 @@ class Offspring:
         _keep_until_done(self.calls, ended)
 
 
-def _keep_until_done(futures: set[asyncio.Future[Any]], future: asyncio.Future[Any]) -> None:
+def _keep_until_done[F: asyncio.Future[Any]](futures: set[F], future: F) -> None:
     futures.add(future)
     future.add_done_callback(futures.discard)
 

@@ -1,15 +1,13 @@
 """The HTTP probes of a worker, /healthz and /readyz."""
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading
+from collections.abc import Callable, Generator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Callable, Iterator
 
 
 @contextlib.contextmanager
-def serve_probes(address: tuple[str, int], why_unready: Callable[[], str | None]) -> Iterator[None]:
+def serve_probes(address: tuple[str, int], why_unready: Callable[[], str | None]) -> Generator[None]:
     class Server(ThreadingHTTPServer):
         address_family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
 

@@ -1,6 +1,4 @@
 """Find the shard of a key, with its owner and address."""
-from __future__ import annotations
-
 import threading
 import urllib.parse
 import weakref
@@ -10,8 +8,7 @@ from typing import Any
 
 from .client import Client, Error
 
-SILENCE_S = 5.0  # A stream of changed routes has a line every 2 to 3 seconds,
-OLD_SILENCE_S = 15.0  # and a stream of whole tables every 10.
+SILENCE_S = 5.0  # A stream of changed routes has a line every 2 to 3 seconds.
 RETRY_S, REFUSED_RETRY_S = 0.2, 1.0
 
 
@@ -86,21 +83,13 @@ class _Follower:
     def _run(self) -> None:
         while not self.stopped.is_set():
             try:
-                self._follow_stream()
+                self._client.watch(self._path + "/watch?changes=true", self._apply, timeout=SILENCE_S)
             except _Stopped:
                 return
             except Error as error:
                 if error.is_refusal:  # A refused stream alone cannot tell a deleted topic from a server that lags.
                     self.refresh()
                 self.stopped.wait(REFUSED_RETRY_S if error.is_refusal else RETRY_S)
-
-    def _follow_stream(self) -> None:
-        try:
-            self._client.watch(self._path + "/watch?changes=true", self._apply, timeout=SILENCE_S)
-        except Error as error:
-            if error.code != "bad_parameter":  # A server before 0.5.0 sends only whole tables.
-                raise
-        self._client.watch(self._path + "/watch", self._apply, timeout=OLD_SILENCE_S)
 
     def _apply(self, event: Any) -> None:
         if self.stopped.is_set():
@@ -138,11 +127,5 @@ class _Follower:
                 failures += 1
                 if error.code == "topic_not_found" and not query:
                     query = "?consistency=strong"  # This server may not have applied the topic's creation yet.
-                elif error.is_refusal or failures >= self._count_addresses():
+                elif error.is_refusal or failures >= self._client.count_addresses():
                     raise
-
-    def _count_addresses(self) -> int:
-        """A wrapper that was written for 0.5.0 has only `urls`."""
-        if hasattr(self._client, "count_addresses"):
-            return self._client.count_addresses()
-        return len(self._client.urls)

@@ -3,15 +3,13 @@
 A lease leaves time for only one timeout. So a member does not try the addresses one after the other, but probes them
 together.
 """
-from __future__ import annotations
-
 import http.client
 import math
 import queue
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Callable
 
 from .connection import Connection
 

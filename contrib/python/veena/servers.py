@@ -1,6 +1,4 @@
 """Which server a client uses, and when it leaves one. See "Connecting to the servers" in docs/reference/protocol.md."""
-from __future__ import annotations
-
 import math
 import os
 import re
@@ -8,8 +6,8 @@ import ssl
 import threading
 import time
 import weakref
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Sequence
 
 from . import search
 from .connection import Connection, find_proxy, host_of, make_context, port_of
@@ -178,7 +176,7 @@ class Servers:
         return not self._is_loopback(learned_url) or any(map(self._is_loopback, self._in_use))
 
     def learn(self, cluster: str, listed: object) -> None:
-        """Takes the field `servers` of the response to a registration or heartbeat. Older servers do not send it."""
+        """Takes the field `servers` of the response to a registration or heartbeat."""
         self._cluster = cluster
         if not isinstance(listed, list):
             return

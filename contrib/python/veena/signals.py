@@ -1,12 +1,11 @@
 """A worker's signal handlers, which must not carry over into the processes that it forks."""
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
 import sys
 import threading
-from typing import Any, Callable, Iterator
+from collections.abc import Callable, Generator
+from typing import Any
 
 SIGNALS = signal.SIGTERM, signal.SIGINT, signal.SIGHUP
 
@@ -14,26 +13,27 @@ _handlers: dict[int, tuple[Any, Any]] = {}  # by signal: the worker's handler, a
 _forking = threading.local()
 
 
-def _is_main_thread() -> bool:
-    """eventlet has two objects for the main thread, and returns one of them in a green thread of `spawn_n` too."""
-    current, main = threading.current_thread(), threading.main_thread()
-    if current is main:
+def _may_be_main_thread() -> bool:
+    """eventlet has several objects for the main thread, so this accepts any thread that is not a green one."""
+    if threading.current_thread() is threading.main_thread():
         return True
     greenlet = sys.modules.get("greenlet")
-    return greenlet is not None and greenlet.getcurrent().parent is None and current.ident == main.ident
+    return greenlet is not None and greenlet.getcurrent().parent is None
 
 
 @contextlib.contextmanager
-def call_on_signals(stop: Callable[[], None]) -> Iterator[None]:
+def call_on_signals(stop: Callable[[], None]) -> Generator[None]:
     """Calls `stop` on each signal that the program neither handles nor ignores. Only the main thread can do that."""
     def handle(*_: object) -> None:
         stop()
 
-    is_main = _is_main_thread()
     defaults = signal.SIG_DFL, signal.default_int_handler
-    numbers = [number for number in SIGNALS if is_main and signal.getsignal(number) in defaults]
-    for number in numbers:
-        _handlers[number] = handle, signal.signal(number, handle)
+    numbers = []
+    with contextlib.suppress(ValueError):  # Python refuses a handler from another thread.
+        for number in SIGNALS:
+            if _may_be_main_thread() and signal.getsignal(number) in defaults:
+                _handlers[number] = handle, signal.signal(number, handle)
+                numbers.append(number)
     try:
         yield
     finally:

@@ -3,8 +3,6 @@
 
     ./client.py TOPIC KEY [VALUE]
 """
-from __future__ import annotations
-
 import contextlib
 import http.client
 import sys

@@ -21,6 +21,7 @@ local NAMES_SHOWN = 5
 ---@field username string
 ---@field token_id? string
 ---@field problem? string
+---@field topics? string[] those with which a worker has registered, if it has a pattern
 
 ---@param segment string? of a path
 ---@return string?
@@ -62,22 +63,42 @@ local function is_concerned(login, change)
   return change.kind == "user" or login.problem == nil
 end
 
----The server's rule is find_missing_grant in src/service/auth/logins.c.
+---@param given veena.Grant[]
+---@param pattern string
+---@return boolean
+local function has_grant_within(given, pattern)
+  local wanted = { { action = "work", patterns = { pattern } } }
+  for _, grant in ipairs(given) do
+    for _, granted in ipairs(grant.patterns or {}) do
+      if grants.covers(wanted, grant.action, granted) then
+        return true
+      end
+    end
+  end
+  return false
+end
+
+---A worker needs each topic that it names, and any part of its patterns. The server's rule is find_missing_grant in
+---src/service/auth/logins.c.
 ---@param given veena.Grant[]
 ---@param member table
+---@param login veena.Login
 ---@return boolean
-local function may_serve(given, member)
+local function may_serve(given, member, login)
   if grants.covers(given, "admin") then
     return true
   elseif member.kind ~= "worker" then
     return grants.covers(given, "member", member.id)
   end
-  for _, topic in ipairs(member.topics or {}) do
-    if not grants.covers(given, "work", topic) then
+  local has_work = false
+  for _, topic in ipairs(login.topics or member.topics or {}) do
+    if grants.covers(given, "work", topic) or has_grant_within(given, topic) then
+      has_work = true
+    elseif topic:sub(-1) ~= "*" then
       return false
     end
   end
-  return true
+  return has_work
 end
 
 ---@param ids string[]
@@ -94,8 +115,8 @@ local function describe(ids, noun)
   return ("%d live %s (%s)"):format(#ids, noun, names)
 end
 
----Users may change their own password without the right to list logins, and early releases do not record any. Only a
----dry run reports that.
+---A server of 0.8.0 lists logins only to an admin, yet users may change their own password. Only a dry run
+---reports that.
 ---@param c table
 ---@param call table
 ---@return veena.Login[]
@@ -105,10 +126,28 @@ local function read_logins(c, call)
     return body.logins
   end
   local status = failure and failure.answer and failure.answer.status
-  if call.options["dry-run"] or call.options["exit-code"] or (status ~= 403 and status ~= 404) then
+  if call.options["dry-run"] or call.options["exit-code"] or status ~= 403 then
     error(failure, 0)
   end
   return {}
+end
+
+---A user who may not list the members knows them only from the logins.
+---@param c table
+---@param logins veena.Login[]
+---@return table[]
+local function read_members(c, logins)
+  local body, failure = client.try(c.call, c, "GET", client.path("/v1/cluster/members", { consistency = "leader" }))
+  if body then
+    return body.members
+  elseif not (failure and failure.answer and failure.answer.status == 403) then
+    error(failure, 0)
+  end
+  local members = {}
+  for _, login in ipairs(logins) do
+    table.insert(members, { id = login.member, kind = "member" })
+  end
+  return members
 end
 
 ---The server refuses to change the root user's grants.
@@ -128,23 +167,24 @@ end
 ---@param change veena.CredentialChange
 ---@return string? members such as "2 live brokers (b1, b2) and 1 live worker (w-...)"
 local function describe_locked_out(c, logins, change)
-  local is_listed = {}
+  local concerned = {}
   for _, login in ipairs(logins) do
     if login.live and is_concerned(login, change) then
-      is_listed[login.member] = true
+      concerned[login.member] = login
     end
   end
-  if not next(is_listed) or is_refused(c, change) then
+  if not next(concerned) or is_refused(c, change) then
     return nil
   end
-  local ids = { broker = {}, worker = {} }
-  for _, member in ipairs(c:call("GET", client.path("/v1/cluster/members", { consistency = "leader" })).members) do
-    if is_listed[member.id] and not (change.grants and may_serve(change.grants, member)) then
+  local ids = { broker = {}, worker = {}, member = {} }
+  for _, member in ipairs(read_members(c, logins)) do
+    local login = concerned[member.id]
+    if login and not (change.grants and may_serve(change.grants, member, login)) then
       table.insert(ids[member.kind] or ids.broker, member.id)
     end
   end
   local parts = {}
-  for _, noun in ipairs{ "broker", "worker" } do
+  for _, noun in ipairs{ "broker", "worker", "member" } do
     if ids[noun][1] then
       table.insert(parts, describe(ids[noun], noun))
     end
@@ -161,12 +201,13 @@ local function effect_of(change, members)
   if change.kind == "user" or change.kind == "token" then
     message = ("this %s is in use by %s; without a new login, they stop serving"):format(change.kind, members)
   end
-  return { code = "lockout", message = message, asks = "person" }
+  return { code = "lockout", message = message, asks = "always" }
 end
 
 ---@type veena.Reviewer
 return {
   subject = "which members would be locked out",
+  is_required = true,
   find = function(c, call, request)
     local effects = {}
     local logins

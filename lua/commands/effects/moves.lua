@@ -4,16 +4,14 @@
 -- rules keep loops fast: a script's change of a topic is not simulated if there are many topics, and the simulations of
 -- one session have a budget.
 
-local EXIT = require "veena.exit_codes"
-local audience = require "veena.audience"
+local EXIT = require "veena.client.exit_codes"
+local audience = require "veena.text.audience"
 local client = require "veena.client"
-local format_bytes = require "veena.format_bytes"
 local json = require "veena.json"
 local policy_inputs = require "veena.commands.effects.policy_inputs"
 local spec = require "veena.spec"
 local term = require "veena.term"
 
-local MOVES_SHOWN = 5
 local SCRIPT_TOPICS_MAX = 100
 local INPUTS_KEPT_S = 1 -- A loop over topics reads the policies only this often.
 local BURST_S = 6 -- Simulations may take this long without a break,
@@ -132,57 +130,6 @@ local function for_kit(change)
   return converted
 end
 
----@param move veena.CausedMove
----@return string
-local function describe_move(move)
-  if not move.from then
-    return ("%s/%d to %s"):format(move.topic, move.partition, move.to)
-  end
-  return ("%s/%d from %s to %s"):format(move.topic, move.partition, move.from, move.to)
-end
-
----@param found veena.SideEffects
----@param is_put_off boolean the rebalance is paused
----@return string such as "this change moves 7 replicas (2 GiB): t/0 from b1 to b3, ..."
-local function describe(found, is_put_off)
-  local counts = { replica = 0, shard = 0 }
-  local bytes = 0
-  local examples = {}
-  for i, move in ipairs(found.moves) do
-    if move.is_shard then
-      counts.shard = counts.shard + 1
-    else
-      counts.replica = counts.replica + 1
-      bytes = bytes + (move.bytes or 0)
-    end
-    if i <= MOVES_SHOWN then
-      examples[i] = describe_move(move)
-    end
-  end
-  local parts = {}
-  for _, noun in ipairs{ "replica", "shard" } do
-    if counts[noun] == 1 then
-      table.insert(parts, "1 " .. noun)
-    elseif counts[noun] > 1 then
-      table.insert(parts, ("%d %ss"):format(counts[noun], noun))
-    end
-  end
-  if bytes > 0 then
-    parts[1] = ("%s (%s)"):format(parts[1], format_bytes(bytes))
-  end
-  if #found.moves > MOVES_SHOWN then
-    table.insert(examples, "...")
-  end
-  local amount = table.concat(parts, " and ")
-  if not found.is_complete then
-    amount = "at least " .. amount
-  end
-  if is_put_off then
-    amount = amount .. " once the rebalance resumes"
-  end
-  return ("this change moves %s: %s"):format(amount, table.concat(examples, ", "))
-end
-
 ---@param c table
 ---@param call table
 ---@param change veena.StateChange
@@ -200,14 +147,12 @@ local function simulate_change(c, call, change, new_policies, deadline)
   local found = simulate.try_with_progress("simulating", side_effects.find, policies, cluster, groups, for_kit(change),
     deadline_ms)
   local effects = {}
-  if found.moves[1] then
-    table.insert(effects, { code = "moves", message = describe(found, is_put_off), asks = "person" })
-  elseif not found.is_complete then
-    client.fail(EXIT.FAILED, "the simulation did not come to rest in time; `veena simulate` has no time limit")
-  end
-  if call.options["dry-run"] and found.leader_changes > 0 then
-    local message = ("this change gives %d of the partitions another leader"):format(found.leader_changes)
-    table.insert(effects, { code = "leader_changes", message = message })
+  for _, effect in ipairs(side_effects.describe(found, is_put_off)) do
+    if effect.code == "moves" then
+      table.insert(effects, { code = effect.code, message = effect.message, asks = "person" })
+    elseif effect.code ~= "leader_changes" or call.options["dry-run"] then
+      table.insert(effects, effect)
+    end
   end
   local missing = require("veena.spec.advice").missing_reports(cluster)
   if missing then

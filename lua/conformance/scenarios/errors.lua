@@ -46,23 +46,6 @@ return {
     w.servers:reconcile()
   end },
 
-  { name = "unknown-field", rule = "register", about = "A server does not know the new fields", run = function(w)
-    local b = w.brokers[1]
-    w:require_feature(b, "protocol_4")
-    b:stop()
-    b:disturb{ mode = "refuse", only = "^/v1/cluster/members$", respond = function(body, line)
-      return (body.session and refusal.error(400, "unknown_field") or refusal.error(503, "overloaded"))(body, line)
-    end }
-    b:start()
-    w:wait("b1 did not leave out the new fields", function()
-      for _, request in ipairs(b.conversation:sent("register")) do
-        if not (request.body.session or request.body.replaces) then
-          return true
-        end
-      end
-    end)
-  end },
-
   { name = "refused-epoch", rule = "new-epoch", about = "The first reports of an epoch get errors", run = function(w)
     steps.require_exact_fetches(w)
     for i, respond in ipairs{ refusal.each_report, false } do

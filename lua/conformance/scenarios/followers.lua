@@ -1,5 +1,6 @@
 -- Further scenarios for followers that are behind, have diverged or have stopped.
 
+local conversation = require "veena.conformance.conversation"
 local kit = require "veena.conformance.kit"
 local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
@@ -96,8 +97,17 @@ return {
     follower:stop()
     w:wait_writes(p)
     local let_report, is_reporting = leader:disturb{ mode = "lose", only = REPORTS, direction = "request" }
+    local started_at = kit.now()
     follower:start()
     w:wait(follower.id .. " was not reported", is_reporting, "catch-up")
+    -- A report of the follower's progress can come first. It makes no follower pending, and may be repeated unchanged.
+    w:wait_optional("sending a newer report in place of a lost one", function()
+      if leader.conversation.is_opaque then
+        return true
+      end
+      local report = conversation.told(assert(leader.conversation.newest), p.key).pending[follower.id]
+      return report and report.at > started_at
+    end)
     w:sleep(1)
     follower:freeze()
     w:sleep(2.5) -- The leader no longer waits for it as one that is trying to join.

@@ -1,11 +1,10 @@
--- Further scenarios for registrations that fail, and for servers that are slow, silent or old.
+-- Further scenarios for registrations that fail, and for servers that are slow or silent.
 
 local kit = require "veena.conformance.kit"
 local steps = require "veena.conformance.steps"
 
 local LOAD_S = 60 -- the longest interval between load reports
 local PROGRESS_S = 10 -- between the progress lines of a watch
-local OLD_ENTRY_TYPE = "126" -- the last of release 0.3.0
 
 local function wait_code(w, b, code)
   w:wait(("%s sent no registration that got %s"):format(b.id, code), function()
@@ -50,23 +49,6 @@ local function cut_watch(b)
     after = '"domain":"assignments"[^\n]*\n' }
 end
 
--- Starts a broker whose registration gets a late response. Old servers count a repeat as a restart.
-local function expect_one_registration(w, b)
-  local heal, has_struck = b:disturb{ mode = "hold", only = "^/v1/cluster/members$", direction = "response",
-    after = '"lease_ms"' }
-  b:start()
-  w:wait(b.id .. " did not register", has_struck)
-  w:sleep(1)
-  local sent, accepted = b.conversation:sent("register"), 0
-  for _, request in ipairs(sent) do
-    accepted = accepted + (request.status == 201 and not request.body.session and 1 or 0)
-  end
-  if accepted > 1 and sent[1].body.session then
-    w:fail(b.id .. " repeated a registration without `session` while the first was in flight")
-  end
-  heal()
-end
-
 ---@type conformance.Scenario[]
 return {
   { name = "old-registration", rule = "register", about = "A disk has missed a registration", run = function(w)
@@ -103,25 +85,6 @@ return {
       end
     end
   end },
-
-  { name = "old-servers", rule = "register", about = "The servers hold back new features",
-    server_env = { VEENA_MAX_ENTRY_TYPE = OLD_ENTRY_TYPE }, run = function(w)
-      local p = steps.create_without_follower(w)
-      w:heal()
-      local a = w:wait_healthy(p)
-      a.followers[1]:kill()
-      w:wait_writes(p)
-      if a.leader.conversation.last.accuse then
-        w:fail(a.leader.id .. " accused a follower although veena had not accepted protocol_4")
-      end
-      expect_one_registration(w, a.followers[1])
-      w:wait_healthy(p)
-      w:delete("t")
-      p = w:create{ name = "pair", replicas = 2 }
-      if w.adapter.faults.cut_tail and a.leader.conversation:sent("register")[1].body.session then
-        shorten_log(w, p)
-      end
-    end },
 
   { name = "load", rule = "register", about = "A broker without partitions reports its load", brokers = 1,
     run = function(w)

@@ -43,8 +43,11 @@ local function expect_no_record_before_fetches(w, p, successor)
   end)
   local ok, before = pcall(w.adapter.read, successor, p)
   traffic.probe(w, successor, p, 1)
+  -- Read the log first: the successor may append as soon as the frozen follower has left the in-sync set.
+  local is_readable, after = pcall(w.adapter.read, successor, p)
+  local has_appended = ok and is_readable and #after > #before
   local now = w:assignment(p)
-  if ok and now.leader == successor and now.in_sync[follower.id] and #w.adapter.read(successor, p) > #before then
+  if has_appended and now.leader == successor and now.in_sync[follower.id] then
     w:fail(("%s appended to %s before %s had fetched in the new epoch"):format(successor.id, p.name, follower.id))
   end
 end

@@ -8,10 +8,15 @@ local work_log = require "veena.conformance.workers.log"
 
 local TOPIC, SHARDS = "jobs", 6
 local READ_S = 0.05
+local UNBLOCKED_STEPS_MAX = 3 * SHARDS -- Each shard may finish the step that it was in.
 
 ---@class conformance.Worker: conformance.Broker
 ---@field member_id string? of its newest registration
+---@field heartbeats integer? how many it has begun to send
+---@field declares_warming boolean? a heartbeat has had `warm_limit`
+---@field warm_s number? the value of WORKER_WARM_S
 ---@field on_request? fun(bytes: string)
+---@field on_response? fun(bytes: string)
 
 ---@class conformance.Fleet
 ---@field world conformance.World
@@ -19,10 +24,15 @@ local READ_S = 0.05
 ---@field workers conformance.Worker[]
 ---@field names integer how many were given out
 ---@field lease_s number
+---@field warm_s number? how long the workers that start from now on should warm each shard up
 local Fleet = {}
 Fleet.__index = Fleet
 
 local fleet = {}
+
+local function block_path(b)
+  return ("%s/%s.block"):format(b.world.dir, b.id)
+end
 
 -- The adapter that starts a worker from a shell command.
 ---@param command string
@@ -30,8 +40,18 @@ local fleet = {}
 function fleet.load(command)
   return { start = function(b)
     return { "sh", "-c", "exec env " .. command, env = { VEENA_URL = b.urls, VEENA_TOKEN_FILE = b.token_file,
-      WORKER_TOPIC = TOPIC, WORKER_NAME = b.id, WORKER_LOG = b.world.dir .. "/work.log" } }
+      WORKER_TOPIC = TOPIC, WORKER_NAME = b.id, WORKER_LOG = b.world.dir .. "/work.log", WORKER_BLOCK = block_path(b),
+      WORKER_WARM_S = b.warm_s and tostring(b.warm_s) or "" } }
   end }
+end
+
+-- Returns whether a list in a request or a response has an item for shard 0.
+---@param bytes string
+---@param field string
+---@return boolean
+function fleet.lists_first_shard(bytes, field)
+  local list = bytes:match('"' .. field .. '"%s*:%s*(%b[])') or ""
+  return list:find('"partition"%s*:%s*0%D') ~= nil
 end
 
 -- Starts the servers, and gives the workers a token.
@@ -57,6 +77,10 @@ end
 -- It sees a request before veena does, so a worker must have stopped what the request releases.
 local function observe_request(self, b, bytes)
   b.member_id = bytes:match("^POST /v1/workers/([^/%s]+)/heartbeat") or b.member_id
+  if bytes:find("^POST %S*/heartbeat") then
+    b.heartbeats = (b.heartbeats or 0) + 1
+  end
+  b.declares_warming = b.declares_warming or bytes:find('"warm_limit"%s*:%s*[1-9]') ~= nil
   local list = json.decode(bytes:match('"released"%s*:%s*(%b[])') or "[]")
   for i, item in ipairs(type(list) == "table" and list or {}) do
     if i == 1 then
@@ -82,10 +106,13 @@ function Fleet:add(count)
   self.names = last
   for i = first, last do
     local b = broker.new(w, "w" .. i) --[[@as conformance.Worker]]
+    b.warm_s = self.warm_s
     b.link.tap = nil
     b.link.observe = function(direction, bytes)
       if direction == "request" then
         observe_request(self, b, bytes)
+      elseif b.on_response then
+        b.on_response(bytes)
       end
     end
     self.workers[#self.workers + 1], w.by_id[b.id] = b, b
@@ -98,11 +125,27 @@ function Fleet:add(count)
   return w.by_id["w" .. last] --[[@as conformance.Worker]]
 end
 
+-- Skips the scenario unless the workers warm their shards up.
+function Fleet:require_warming()
+  local b = self.workers[1]
+  -- The body of a heartbeat may follow in a packet of its own.
+  self.world:wait(b.id .. " sent no second heartbeat", function() return b.heartbeats > 1 end, "heartbeat")
+  if not b.declares_warming then
+    self.world:skip("not applicable: the worker declares no warm_limit")
+  end
+end
+
 ---@param shards integer?
 function Fleet:create_topic(shards)
   self.world:note("create %s", TOPIC)
   self.world.servers:call("POST", "/v1/topics", { name = TOPIC, partitions = shards or SHARDS, stateless = true },
     "topic_exists")
+end
+
+---@param added integer
+function Fleet:grow_topic(added)
+  self.world:note("add %d shards to %s", added, TOPIC)
+  self.world.servers:call("PATCH", "/v1/topics/" .. TOPIC, { partitions = #self:routes().routes + added })
 end
 
 function Fleet:delete_topic()
@@ -113,6 +156,34 @@ end
 ---@return { topic_id: string, routes: table[] }
 function Fleet:routes()
   return self.world.servers:call("GET", "/v1/topics/" .. TOPIC .. "/routes?consistency=strong")
+end
+
+function Fleet:restart_shards()
+  local path = "/v1/topics/" .. TOPIC .. "/restart"
+  self.world:note("restart %s", TOPIC)
+  self.world.servers:call("POST", path)
+  local restart = self.world:wait("a shard did not restart", function()
+    local current = self.world.servers:call("GET", path .. "?consistency=strong")
+    return current.state ~= "restarting" and current
+  end)
+  if restart.failure then
+    self.world:fail(restart.failure)
+  end
+end
+
+function Fleet:stop_and_start()
+  self.world:note("stop %s", TOPIC)
+  self.world.servers:call("PATCH", "/v1/topics/" .. TOPIC, { stopped = true })
+  self.world:wait("a shard of the stopped topic was not released", function()
+    for _, route in ipairs(self:routes().routes) do
+      if (route.leader or "") ~= "" then
+        return nil, ("%s still has %s/%d"):format(route.leader, TOPIC, route.partition)
+      end
+    end
+    return true
+  end)
+  self.world:note("start %s", TOPIC)
+  self.world.servers:call("PATCH", "/v1/topics/" .. TOPIC, { stopped = false })
 end
 
 -- Waits until every shard has new work under the token that its route shows.
@@ -163,6 +234,55 @@ function Fleet:move(b)
   end)
 end
 
+-- Starts a move of shard 0, and returns once its target has been asked to warm it up.
+---@param b conformance.Worker
+---@return number asked_at no later than that request
+function Fleet:begin_warm_move(b)
+  local asked_at, is_offered = kit.now(), false
+  function b.on_response(bytes)
+    is_offered = is_offered or fleet.lists_first_shard(bytes, "warmups")
+  end
+  self.world:note("move %s/0 to %s", TOPIC, b.id)
+  self.world:wait(("veena did not ask %s to warm %s/0 up"):format(b.id, TOPIC), function()
+    return is_offered, not is_offered and self:try_move(0, b)
+  end)
+  b.on_response = nil
+  return asked_at
+end
+
+function Fleet:abort_move()
+  self.world:note("abort the move of %s/0", TOPIC)
+  self.world.servers:try("POST", ("/v1/cluster/moves/%s/0/abort"):format(TOPIC), {})
+end
+
+-- Makes a worker's next step go on forever, or skips the scenario if the worker has no such step.
+---@param b conformance.Worker
+function Fleet:block(b)
+  self.world:note("block the work of %s", b.id)
+  kit.write_file(block_path(b), "")
+  self.log:read()
+  local limit = self.log.steps[b.id] + UNBLOCKED_STEPS_MAX
+  self.world:wait(b.id .. " logged no work", function()
+    return self.log.blocked[b.id] or self.log.steps[b.id] > limit
+  end)
+  if not self.log.blocked[b.id] then
+    self.world:skip("not tested: the worker ignores WORKER_BLOCK")
+  end
+end
+
+-- Starts a worker again that has exited because of its lease, as a supervisor would.
+---@param b conformance.Worker
+function Fleet:supervise(b)
+  if b.process and b.process.status then
+    self.world:note("%s has exited with status %d", b.id, b.process.status)
+    b:kill()
+    b.member_id = nil
+    b:start()
+    self.world:wait(b.id .. " sent no heartbeat", function() return b.member_id end, "heartbeat")
+  end
+  b.may_exit = nil
+end
+
 ---@param b conformance.Worker
 ---@return boolean
 function Fleet:is_forgotten(b)
@@ -185,7 +305,7 @@ function Fleet:expire(b, sent, rule)
   self.log:forbid(b.id, "after its lease had run out", rule)
 end
 
--- A frozen process may finish the step that it was in, so it has one lease in which to notice.
+-- A frozen process may finish the step that it was in, so it has one lease in which to notice. It may exit then.
 ---@param b conformance.Worker
 ---@param wait fun() returns when the freeze should end
 function Fleet:freeze(b, wait)
@@ -193,10 +313,12 @@ function Fleet:freeze(b, wait)
   self.log:read()
   self.log.excused[b.id] = true
   wait()
+  b.may_exit = true
   b:thaw()
   self.world:sleep(self.lease_s)
   self.log:read()
   self.log.excused[b.id] = nil
+  self:supervise(b)
 end
 
 return fleet

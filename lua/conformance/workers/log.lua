@@ -1,4 +1,5 @@
--- The file to which all workers append a line for each step of work: NAME TOPIC NUMBER TOKEN.
+-- The file to which all workers append a line for each step of work: NAME TOPIC NUMBER TOKEN. A line of
+-- work that does not stop on request also has the word "blocked".
 --
 -- Appends are totally ordered, so the file shows two owners of a shard without any clock.
 
@@ -20,6 +21,8 @@ local kit = require "veena.conformance.kit"
 ---@field shards table<string, conformance.ShardWork> by TOPIC/NUMBER
 ---@field released table<string, boolean> by "TOPIC/NUMBER TOKEN"
 ---@field forbidden table<string, { reason: string, rule: string }> the workers that must not work now
+---@field steps table<string, integer> how many lines each worker has logged
+---@field blocked table<string, boolean> the workers that have logged blocked work
 ---@field excused table<string, boolean> the workers that may be late, because they were frozen
 local Log = {}
 Log.__index = Log
@@ -31,11 +34,12 @@ local log = {}
 function log.new(w)
   kit.write_file(w.dir .. "/work.log", "")
   return setmetatable({ world = w, path = w.dir .. "/work.log", offset = 0, lines = 0, late_lines = 0,
-    longest_pause_s = 0, shards = {}, released = {}, forbidden = {}, excused = {} }, Log)
+    longest_pause_s = 0, shards = {}, released = {}, forbidden = {}, steps = {}, blocked = {}, excused = {} }, Log)
 end
 
 local function check_line(self, line)
-  local w, worker, topic, number, digits = self.world, line:match("^(%S+) (%S+) (%d+) (%d+)\r?$")
+  local step, marks = line:gsub(" blocked\r?$", "")
+  local w, worker, topic, number, digits = self.world, step:match("^(%S+) (%S+) (%d+) (%d+)\r?$")
   local token = math.tointeger(tonumber(digits or ""))
   if not (token and w.by_id[worker]) then
     return w:flag(("the log has the line %q; expected NAME TOPIC NUMBER TOKEN"):format(line:sub(1, 80)))
@@ -43,6 +47,8 @@ local function check_line(self, line)
   local name, now = topic .. "/" .. number, kit.now()
   local last, forbidden = self.shards[name], self.forbidden[worker]
   self.lines = self.lines + 1
+  self.steps[worker] = (self.steps[worker] or 0) + 1
+  self.blocked[worker] = self.blocked[worker] or marks > 0
   if self.released[name .. " " .. token] then
     w:flag(("%s worked on %s after it had released it"):format(worker, name), "handover")
   elseif forbidden then

@@ -4,6 +4,12 @@ local kit = require "veena.conformance.kit"
 
 local random = { workers = 3 }
 
+-- The faults end one owner of a shard after another. veena would blame the shard for that, and pause it for minutes.
+local LIVENESS = [[
+--!veena 2
+return require("shipped.liveness").with{ name = "bad_shard", decide_shard = function() return nil end }
+]]
+
 ---@param seed integer
 ---@return fun(): number between 0 and 1
 local function new_dice(seed)
@@ -67,6 +73,8 @@ end
 ---@param seed integer
 ---@param seconds number
 function random.run(f, seed, seconds)
+  -- Servers of 0.8.0 may refuse the policy, but they blame no shard either.
+  f.world.servers:try("PUT", "/v1/policies/liveness", { source = LIVENESS, params = { set_aside_slow = false } })
   local deadline, tasks = kit.now() + seconds, random.workers + 1
   for i = 1, tasks do
     f.world:spawn(function()

@@ -1,13 +1,34 @@
--- The scenarios for workers. Numbers 1 to 7 are the rules of docs/reference/workers.md, and 8 is its section "Leave".
+-- The scenarios for workers. Numbers 1 to 7 are the rules of docs/reference/workers.md, and the others its sections.
 
+local fleet = require "veena.conformance.workers.fleet"
 local kit = require "veena.conformance.kit"
 
 local TITLES = { "Send heartbeats", "Work only under a lease", "Start each listed shard",
   "Stop a shard, then release it", "Repeat a release", "Stop a shard that is no longer listed",
-  "Register again after a 404", "Leave" }
+  "Register again after a 404", "Leave", "Adding shards", "Warm up" }
+local WARM_S = 2
+local FORMAT_8 = 169 -- Its servers stop listing a deleted topic's shards at once.
 
 local function has_release(bytes)
   return bytes:find('"released"%s*:%s*%[%s*{') ~= nil
+end
+
+-- Loses the requests of a worker for a moment, from the first one that passes the test.
+local function lose_request(f, b, test)
+  function b.on_request(bytes)
+    if test(bytes) then
+      b.on_request = nil
+      local heal = b:disturb{ mode = "lose", direction = "request" }
+      f.world:spawn(function()
+        kit.sleep(0.3)
+        heal()
+      end)
+    end
+  end
+end
+
+local function has_warmed(bytes)
+  return fleet.lists_first_shard(bytes, "warmed")
 end
 
 local function stop(f, b)
@@ -18,6 +39,8 @@ local function stop(f, b)
 end
 
 ---@class conformance.WorkerScenario: conformance.Scenario
+---@field max_entry_type integer? of its servers
+---@field warm_s number? It applies only to workers that warm their shards up, and they should take this long.
 ---@field run fun(f: conformance.Fleet) starts with two workers that serve every shard, and must end with one or more
 
 ---@type conformance.WorkerScenario[]
@@ -50,11 +73,29 @@ local scenarios = {
     end)
   end },
 
+  { number = 1, name = "half-deaf", about = "Only the responses to heartbeats are lost", short = true, run = function(f)
+    local owner = f:owner()
+    local id = assert(owner.member_id)
+    owner:disturb{ mode = "lose", direction = "response", only = id:gsub("%p", "%%%0") .. "/heartbeat" }
+    f.world:wait(owner.id .. " keeps renewing a lease although its heartbeats get no response", function()
+      return owner.member_id ~= id or f:is_forgotten(owner)
+    end)
+  end },
+
   { number = 2, name = "lease", about = "The owner is cut off", short = true, run = function(f)
     local owner = f:owner()
     owner:disturb{ mode = "lose" }
     f:expire(owner, kit.now())
   end },
+
+  { number = 2, name = "blocked", about = "The owner is cut off during work that does not stop", short = true,
+    run = function(f)
+      local owner = f:owner()
+      owner.may_exit = true
+      f:block(owner)
+      owner:disturb{ mode = "lose" }
+      f:expire(owner, kit.now())
+    end },
 
   { number = 2, name = "late-response", about = "The last heartbeat is answered late", short = true, run = function(f)
     local owner, sent = f:owner(), nil
@@ -123,33 +164,38 @@ local scenarios = {
     f:move(owner)
   end },
 
+  { number = 4, name = "restart", about = "Every shard is restarted on its own worker", run = function(f)
+    f:restart_shards()
+  end },
+
+  { number = 4, name = "stop", about = "The topic is stopped and started again", run = function(f)
+    f:stop_and_start()
+  end },
+
+  { number = 4, name = "recreate", about = "The topic is deleted and at once created again", run = function(f)
+    f:delete_topic()
+    f:create_topic()
+  end },
+
   { number = 5, name = "lost-release", about = "The request with a release is lost", run = function(f)
     local owner, other = f:owner()
-    function owner.on_request(bytes)
-      if has_release(bytes) then
-        owner.on_request = nil
-        local heal = owner:disturb{ mode = "lose", direction = "request" }
-        f.world:spawn(function()
-          kit.sleep(0.3)
-          heal()
-        end)
-      end
-    end
+    lose_request(f, owner, has_release)
     f:move(other)
   end },
 
-  { number = 6, name = "delete", about = "The topic is deleted and created again", short = true, run = function(f)
-    f:delete_topic()
-    local deleted = kit.now()
-    for _, b in ipairs(f.workers) do
-      f:expire(b, deleted, "delete")
-    end
-    f.world:sleep(f.lease_s / 4)
-    for _, b in ipairs(f.workers) do
-      f.log:forbid(b.id, nil)
-    end
-    f:create_topic()
-  end },
+  { number = 6, name = "delete", about = "The topic is deleted, and its shards are no longer listed", short = true,
+    max_entry_type = FORMAT_8, run = function(f)
+      f:delete_topic()
+      local deleted = kit.now()
+      for _, b in ipairs(f.workers) do
+        f:expire(b, deleted, "delete")
+      end
+      f.world:sleep(f.lease_s / 4)
+      for _, b in ipairs(f.workers) do
+        f.log:forbid(b.id, nil)
+      end
+      f:create_topic()
+    end },
 
   { number = 7, name = "forgotten", about = "A worker returns after veena forgot it", short = true, run = function(f)
     local owner, other = f:owner()
@@ -179,6 +225,66 @@ local scenarios = {
       f:add(1)
       stop(f, f.workers[i])
     end
+  end },
+
+  { number = 9, name = "growth", about = "The topic gets more shards", run = function(f)
+    local highest = 0
+    for _, route in ipairs(f:routes().routes) do
+      highest = math.max(highest, route.token or 0)
+    end
+    f:grow_topic(3)
+    f.world:wait("a shard was not released after the topic had grown", function()
+      for _, route in ipairs(f:routes().routes) do
+        if (route.token or 0) <= highest then
+          return nil, ("shard %d has no new token"):format(route.partition)
+        end
+      end
+      return true
+    end)
+  end },
+
+  { number = 10, name = "warm", about = "A shard warms up while its owner works", warm_s = WARM_S, run = function(f)
+    local owner, other = f:owner()
+    local warmed_at, last
+    function other.on_request(bytes)
+      if not warmed_at and has_warmed(bytes) then
+        f.log:read()
+        warmed_at = kit.now()
+        last = f.log.shards["jobs/0"]
+      end
+    end
+    local asked_at = f:begin_warm_move(other)
+    local before = f.log.shards["jobs/0"]
+    f.world:wait(other.id .. " did not report the shard in `warmed`", function() return warmed_at end)
+    if warmed_at - asked_at < 0.9 * WARM_S then
+      f.world:fail(other.id .. " reported the shard in `warmed` before WORKER_WARM_S had passed")
+    elseif last.line == before.line or last.token ~= before.token then
+      f.world:fail(owner.id .. " did not keep working during the warm-up")
+    end
+    f:move(other)
+  end },
+
+  { number = 10, name = "warm-abandoned", about = "A move is aborted during its warm-up", warm_s = WARM_S,
+    run = function(f)
+      local _, other = f:owner()
+      f:begin_warm_move(other)
+      f:abort_move()
+      f.world:sleep(WARM_S + 0.5) -- A worker that starts the shard after its warm-up logs a line.
+      f:wait_served()
+      f:move((select(2, f:owner())))
+    end },
+
+  { number = 10, name = "warm-kill", about = "The owner is killed during the warm-up", warm_s = WARM_S, short = true,
+    run = function(f)
+      local owner, other = f:owner()
+      f:begin_warm_move(other)
+      owner:kill()
+    end },
+
+  { number = 10, name = "lost-warmed", about = "The report of a warm-up is lost", warm_s = WARM_S, run = function(f)
+    local _, other = f:owner()
+    lose_request(f, other, has_warmed)
+    f:move(other)
   end },
 }
 

@@ -74,6 +74,7 @@ local KIT = [[
 ---@field layout? spec.Policy
 ---@field kind? spec.Kind
 ---@field ignores_rules? boolean a rebalance asks none of its rules
+---@field precompiled? boolean the call starts sooner, but its `bytes` include the engine's code
 
 ---@class spec.Intent
 ---@field topic? string
@@ -131,8 +132,34 @@ local KIT = [[
 ---@field drain fun(self, id: string): spec.Timeline
 ---@field with fun(self, records: spec.Records): spec.Timeline
 ---@field set_load fun(self, topic: string, partition: integer, stats: table<string, number>): spec.Timeline
+---@field fail fun(self, fault: spec.ShardFault): spec.Timeline
+---@field fix fun(self): spec.Timeline
+---@field shard fun(self, topic: string, partition: integer): spec.Standing
+---@field worker fun(self, id: string): spec.Standing
 ---@field cluster spec.Cluster
 ---@field report spec.Report
+
+---@class spec.TimelineOptions
+---@field brokers? spec.BrokerOptions
+---@field warm_s? number the time that workers take to warm a shard up
+
+---@class spec.ShardFault
+---@field topic? string
+---@field partition? integer
+---@field member? string
+---@field how? "error"|"hang"|"crash"|"warmup"
+
+---@class spec.Standing
+---@field warming_on? string the worker that is warming the shard up
+---@field blame? "shard"|"outage"|"machine"|"release"
+---@field rule? string
+---@field reason? string
+---@field pause_s? integer
+---@field paused boolean
+---@field owner? string of a shard
+---@field running? boolean of a shard
+---@field failures? integer of a shard
+---@field ready? boolean of a worker
 
 ---@class spec.Move
 ---@field topic string
@@ -157,7 +184,7 @@ local KIT = [[
 ---@field before spec.Score
 ---The score at the end
 ---@field after spec.Score
----The score of a restart's downtime
+---The score of a restart's downtime, or of a failure that stops writes until replicas are rebuilt
 ---@field during? spec.Score
 ---List of `{topic, partition, from, to, bytes, reason}`; an added replica has no `from`
 ---@field moves spec.Move[]
@@ -180,7 +207,7 @@ local KIT = [[
 ---@field failed string[]
 ---@field stopped string[]
 ---@field restarted string[]
----Nothing moves any more. That does not mean balanced: `reason` names any obstacle.
+---Nothing moves any more, and nothing is `held`. That does not mean balanced: `reason` names any obstacle.
 ---@field converged boolean
 ---@field passes integer
 ---@field max_moves integer
@@ -191,8 +218,10 @@ local KIT = [[
 ---@field obstacles? { goal: string, code: string, name: string?, reason: string, summary: string }[]
 ---Whether a majority of the voters remains
 ---@field quorum boolean
----The `moves`, counts and score `after` that will follow once the rebalance's rules allow them
+---The `moves`, counts and score `after` that will follow once the rebalance's rules and cooldown allow them
 ---@field held? spec.HeldMoves
+---The moves after the first `after_moves` have waited for a round, and `reason` says until when
+---@field round? { reason: string, after_moves: integer }
 ---@field aborts integer with realistic brokers
 ---@field seconds number with realistic brokers
 ---With realistic brokers, the time of the last change
@@ -258,6 +287,7 @@ local KIT = [[
 ---@field restart? spec.Selectors
 ---@field down_s? number
 ---@field wait_s? number
+---@field warm_s? number
 ---@field passes? integer
 ---@field brokers? spec.BrokerOptions
 ---@field mute? spec.Selectors
@@ -277,6 +307,10 @@ local KIT = [[
 ---@field warm_up? number
 ---For how long that factor applies. The default is 60.
 ---@field warm_up_s? number
+---A factor for a partition's reported rates during one minute in ten, at a time of its own
+---@field burst? number
+---For this many seconds of every five minutes, all partitions report rates of 0
+---@field pause_s? number
 ---Fraction by which partitions grow in an hour
 ---@field growth? number
 ---Time between load reports. The default is 30, and with 0 the policies see the true load.
@@ -372,7 +406,7 @@ local KIT = [[
 ---@field shipped fun(kind: spec.Kind, params?: table<string, any>): spec.Policy
 ---@field params fun(policy: spec.Policy): table<string, any>
 ---@field try fun(policy: spec.Policy, c: spec.Cluster, arguments?: spec.TryArguments): spec.Trial
----@field timeline fun(policies: spec.Policies, c: spec.Cluster, o?: { brokers: spec.BrokerOptions? }): spec.Timeline
+---@field timeline fun(policies: spec.Policies, c: spec.Cluster, o?: spec.TimelineOptions): spec.Timeline
 ---@field replay fun(policies: spec.Policies, incident: table, options?: spec.ReplayOptions): spec.Replay
 ---@field settle fun(p: spec.Policies, c: spec.Cluster, o?: { passes: integer? }): spec.Cluster, integer, spec.Move[]
 ---@field simulate fun(policies: spec.Policies, c: spec.Cluster, scenario?: spec.Scenario): spec.Report, spec.Cluster

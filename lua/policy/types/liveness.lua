@@ -12,6 +12,8 @@ local LIVENESS = [[
 ---@field overrides? liveness.Overrides|$HOOK: liveness.Overrides?
 ---@field decide? $HOOK: liveness.Verdict?
 ---@field decide_dead? $HOOK: liveness.Removal?
+---@field decide_shard? fun(plan: veena.Cluster, shard: liveness.Shard, $REST
+---@field decide_worker? fun(plan: veena.Cluster, worker: liveness.Worker, $REST
 
 ---@class liveness.Member: veena.Member
 ---@field singles integer
@@ -164,19 +166,99 @@ local LIVENESS = [[
 ---@field remove? boolean
 ---@field reason? string
 
+---@class liveness.Shard
+---Its topic
+---@field topic string
+---Its number
+---@field partition integer
+---Its worker, if it has one
+---@field owner? string
+---For how long it has been running, if it runs
+---@field running_s? number
+---Its last 16 failures, the oldest first
+---@field failures liveness.Failure[]
+---The last verdict on it
+---@field verdict? liveness.BlameVerdict
+---That verdict's pause has not ended.
+---@field paused boolean
+
+---@class liveness.Failure
+---`"error"` if the worker released the shard with an error, `"hang"` if its start took `move_stall_s`, `"expiry"` if
+---the worker expired while it owned the shard, and `"warmup"` if it failed to warm up a shard that kept running
+---elsewhere
+---@field kind "error"|"hang"|"expiry"|"warmup"
+---It counts against the shard. That ends for good once the built-in rules trace it to an outage, a bad machine or a
+---bad release. An expiry counts only while they find that the shard crashes its workers.
+---@field own boolean
+---The time since then
+---@field age_s number
+---The worker's id
+---@field worker string
+---The worker's name, or its id if it has the default name
+---@field machine string
+---The worker had become ready by running shards.
+---@field proven boolean
+---For how long the shard had run there. It is unknown for a shard's first failure.
+---@field ran_s? number
+---The shard's longest run between this failure and the next that ended in a planned move
+---@field ran_after_s number
+
+---@class liveness.Worker
+---Its id
+---@field id string
+---As in a failure
+---@field machine string
+---It has become ready by running shards.
+---@field proven boolean
+---The number of its shards that run. These three counts omit the shards that are blamed.
+---@field running integer
+---The number that are starting
+---@field starting integer
+---The number that it still owns, although they have failed or hang
+---@field failing integer
+---The time since its first heartbeat
+---@field age_s? number
+---The time since its last heartbeat
+---@field silent_s number
+---The age of the last failure on it that was an error or a hang
+---@field failure_age_s? number
+---The age of its last error, even one after which it kept the shard. Blamed shards do not count.
+---@field last_error_age_s? number
+---The age of the first such error after five minutes without any
+---@field first_error_age_s? number
+---The last verdict on it
+---@field verdict? liveness.BlameVerdict
+---That verdict's pause has not ended.
+---@field paused boolean
+---The time since it first got a shard after that pause was set
+---@field trial_age_s? number
+---The time since a verdict on it last ended
+---@field cleared_age_s? number
+
+---@class liveness.Group
+---The shards that have failed in the last ten minutes, or have a verdict
+---@field shards liveness.Shard[]
+---All workers of these topics
+---@field workers liveness.Worker[]
+---Each topic's number of `shards`, and those that are `failing` on their present worker
+---@field topics { name: string, shards: integer, failing: { partition: integer, machine: string }[] }[]
+
+---@class liveness.BlameVerdict
+---@field blame? "shard"|"outage"|"machine"|"release" the first two for a shard, and the others for a worker
+---@field pause_s? number counted from the last failure
+---@field unready? boolean a worker that is not ready yet stays so
+---@field reason? string
+
 ---@class liveness.Withheld
 ---@field work? boolean
 ---@field leadership? boolean
 ---@field in_sync? boolean
 ---@field measures { name: string, ["until"]: integer, reason: string, rule: string?, floor: integer? }[]
-
----@class liveness.Limits
----@field dead_after_s? number
----@field slow_after_s? number
----@field move_stall_s? number
 ]]
 
 local HOOK = "fun(plan: veena.Cluster, member: liveness.Member, evidence: liveness.Evidence, params: liveness.Params)"
+
+local REST = "group: liveness.Group, params: liveness.Params): liveness.BlameVerdict?"
 
 local MODULE = [[
 ---@meta shipped.liveness
@@ -185,12 +267,10 @@ local MODULE = [[
 ---@field with fun(...: liveness.Rule): veena.Policy
 ---@field params table<string, any>
 ---@field rules liveness.Rule[]
----@field review fun(c: veena.Cluster, m: veena.Member, e: liveness.Evidence, l: liveness.Limits?): liveness.Verdict
----@field judge fun(cluster: veena.Cluster, member: veena.Member): "dead"?, string?
 local module = {}
 
 return module
 ]]
 
 -- A file named liveness.lua would make types/ look like a folder of policies.
-return { ["rules.lua"] = (LIVENESS:gsub("%$HOOK", HOOK)), ["shipped_liveness.lua"] = MODULE }
+return { ["rules.lua"] = (LIVENESS:gsub("%$HOOK", HOOK):gsub("%$REST", REST)), ["shipped_liveness.lua"] = MODULE }

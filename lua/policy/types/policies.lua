@@ -71,6 +71,7 @@ local POLICIES = [[
 ---@field replicas integer
 ---@field unclean boolean
 ---@field stateless? boolean
+---@field stopped? boolean
 ---@field replica_lag? integer
 ---@field min_in_sync? integer
 ---@field retention_ms integer
@@ -189,7 +190,7 @@ local POLICIES = [[
 ---@field leader_for_s number
 ---The policy's parameters
 ---@field params table<string, any>
----Whether the placement policy has `allowed`
+---Whether the placement policy has `allowed`, or the workers serve different topics
 ---@field has_allowed boolean
 ---The fleet settings and rules that differ from their defaults, and the placement policy's overrides
 ---@field placement_overrides table<string, any>
@@ -243,7 +244,7 @@ local POLICIES = [[
 ---@field load fun(self, id: string): integer
 ---`{owned, coming, leaving, leads, replicas}`
 ---@field counts fun(self, id: string): veena.Counts
----The result of the placement policy's `allowed`; `true` if it has none
+---The result of the placement policy's `allowed`; `true` if it has none, `false` if a worker lacks the topic
 ---@field allowed fun(self, topic: string, partition: integer, member: string): boolean, string?
 ---A cluster setting
 ---@field setting fun(self, name: veena.Setting): any
@@ -265,9 +266,6 @@ local POLICIES = [[
 ---@field allowed? fun(cluster: veena.Cluster, topic: veena.Topic, p: integer, member: veena.Member): boolean, string?
 ---@field plan? fun(cluster: veena.Cluster): veena.Intent[], string?
 ---@field rules? liveness.Rule[]
----@field review? fun(cluster: veena.Cluster, member: veena.Member, evidence: liveness.Evidence): liveness.Verdict?
----@field use_review? boolean
----@field judge? fun(cluster: veena.Cluster, member: veena.Member): "dead"?, string?
 ---@field finished? fun(cluster: veena.Cluster, member: veena.Member): boolean, string?
 ---@field elect? fun(cluster: veena.Cluster, assignment: veena.Assignment): string?, string?
 ---@field compatible? fun(old: any, new: any, topic: veena.Topic): boolean, string?

@@ -1,6 +1,9 @@
 #include "control/calls/allowed.h"
 
-#include "control/sandbox/lua_value.h"
+#include "control/view/view_scope.h"
+#include "fsm/members/pools.h"
+#include "fsm/members/tags.h"
+#include "sandbox/lua_value.h"
 
 /* The function is on top of the stack. */
 static LUA_JUMPS void evaluate(lua_State *L, const struct allowed_batch *b, struct allowed_target *t)
@@ -52,11 +55,57 @@ static LUA_JUMPS int run_allowed(lua_State *L)
 	return 0;
 }
 
+/* No policy may spread a topic over Redis agents and other brokers. The first target decides for a new topic. */
+static void refuse_other_drivers(const struct allowed_batch *b)
+{
+	const struct cluster_view *v = b->view;
+	const struct str name =
+	    b->topic_json.len ? fsm_find_tag(b->topic_json, STR_LIT("name"), b->arena) : STR_LIT("");
+	struct str topic = STR_LIT("");
+	enum fsm_driver driver = FSM_DRIVER_NONE;
+	int rc = 0;
+	for (struct allowed_target *t = b->items; t < b->items + b->count; t++) {
+		const struct fsm_member *m = t->refused ? NULL : fsm_members_find(v->members, t->choice.member);
+		const struct str next = name.len ? name : t->choice.topic;
+		if (!m)
+			continue;
+		if (!str_eq(next, topic)) {
+			topic = next;
+			rc = fsm_get_topic_driver(v->txn, v->members, topic, b->arena, &driver);
+		}
+		if (driver == FSM_DRIVER_NONE)
+			driver = fsm_member_driver(m);
+		const char *reason = rc ? "cannot read the topic" : fsm_driver_refusal(m, topic, driver, b->arena);
+		if (reason) {
+			t->refused = "not_allowed";
+			t->reason = str_of(reason);
+		}
+	}
+}
+
+static void refuse_unserved(const struct allowed_batch *b)
+{
+	const struct str name =
+	    b->topic_json.len ? fsm_find_tag(b->topic_json, STR_LIT("name"), b->arena) : STR_LIT("");
+	for (struct allowed_target *t = b->items; t < b->items + b->count; t++) {
+		const struct str topic = name.len ? name : t->choice.topic;
+		if (t->refused || view_member_serves(b->view, t->choice.member, topic))
+			continue;
+		t->refused = "not_allowed";
+		t->reason = str_of(arena_printf(b->arena, VIEW_NOT_SERVED, arena_str(b->arena, t->choice.member).p,
+		                                arena_str(b->arena, topic).p));
+	}
+}
+
 enum sandbox_fault_kind allowed_check(struct policy_set *ps, const struct sandbox_budget *budget,
                                       struct allowed_batch *b)
 {
 	const struct policy_call call = { POLICY_PLACEMENT, budget, run_allowed, b->view, .arg = b };
 	struct sandbox_fault fault;
+	if (b->view->members->has_redis_agents)
+		refuse_other_drivers(b);
+	if (b->view->scope && b->view->scope->is_mixed)
+		refuse_unserved(b);
 	const int rc = b->count > 0 ? policy_run_allowed(ps, &call, &fault) : 0;
 	b->view->choices = NULL;
 	if (rc == 0)

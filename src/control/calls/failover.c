@@ -2,12 +2,12 @@
 
 #include <lauxlib.h>
 
-#include "control/sandbox/lua_value.h"
 #include "fsm/fsm.h"
 #include "fsm/partitions/facts.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/withheld.h"
+#include "sandbox/lua_value.h"
 
 /* The policy sees the leaders that it has just chosen; otherwise all would go to the member that led the fewest. */
 static void count_leader(const struct failover_batch *b, struct str leader, int change)

@@ -3,7 +3,7 @@
 
 #include "codec/utf8.h"
 #include "control/calls/liveness_internal.h"
-#include "control/sandbox/lua_value.h"
+#include "sandbox/lua_value.h"
 
 /* Pushes a field, and returns false if it is nil or false. */
 static LUA_JUMPS bool push_field(lua_State *L, const char *name, int type)
@@ -18,8 +18,6 @@ static LUA_JUMPS bool push_field(lua_State *L, const char *name, int type)
 /* Returns the rule that gave this field of the verdict, and blames it for any error from now on. */
 static LUA_JUMPS struct str enter_field(lua_State *L, const struct verdict_reader *reader, const char *name)
 {
-	if (!reader->rules)
-		return STR_LIT("");
 	lua_getfield(L, reader->rules, name);
 	const struct str rule = lua_copy_text(L, -1, reader->arena, LIVENESS_RULE_MAX);
 	lua_pop(L, 1);
@@ -41,18 +39,14 @@ static LUA_JUMPS void check_fields(lua_State *L, const struct verdict_reader *re
 	}
 }
 
-struct str liveness_pop_reason(lua_State *L, struct arena *arena)
+/* The log takes only valid UTF-8. */
+static LUA_JUMPS struct str read_reason(lua_State *L, struct arena *arena)
 {
 	char clean[LIVENESS_REASON_MAX + 1];
+	(void)push_field(L, "reason", LUA_TSTRING);
 	(void)utf8_copy_clean(clean, sizeof(clean), lua_copy_text(L, -1, arena, LIVENESS_REASON_MAX));
 	lua_pop(L, 1);
 	return arena_str(arena, str_of(clean));
-}
-
-static LUA_JUMPS struct str read_reason(lua_State *L, struct arena *arena)
-{
-	(void)push_field(L, "reason", LUA_TSTRING);
-	return liveness_pop_reason(L, arena);
 }
 
 static LUA_JUMPS double read_number(lua_State *L, const char *name, double otherwise)
@@ -104,15 +98,13 @@ static LUA_JUMPS void check_table(lua_State *L)
 	sandbox_check_results(L, 1);
 }
 
-bool liveness_read_verdict(lua_State *L, const struct verdict_reader *reader, struct review *r)
+void liveness_read_verdict(lua_State *L, const struct verdict_reader *reader, struct review *r)
 {
 	const int verdict = lua_gettop(L);
 	check_table(L);
 	check_fields(L, reader, "the verdict", "dead reason delay avoid demote set_aside abort");
 	r->rule = enter_field(L, reader, "reason");
-	const struct str reason = read_reason(L, reader->arena);
-	if (reason.len)
-		r->dead.reason = reason;
+	r->dead.reason = read_reason(L, reader->arena);
 	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++) {
 		struct liveness_measure *m = &r->measures[kind];
 		m->request.rule = enter_field(L, reader, fsm_measure_names[kind]);
@@ -128,7 +120,6 @@ bool liveness_read_verdict(lua_State *L, const struct verdict_reader *reader, st
 	lua_settop(L, verdict);
 	(void)enter_field(L, reader, "dead");
 	r->dead.yes = push_field(L, "dead", LUA_TBOOLEAN);
-	return !r->dead.yes && !lua_isnil(L, -1);
 }
 
 void liveness_read_removal(lua_State *L, const struct verdict_reader *reader, struct review *r)

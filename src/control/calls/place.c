@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "control/sandbox/lua_value.h"
 #include "fsm/fsm.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
+#include "sandbox/lua_value.h"
 
 struct place_run {
 	struct cluster_view *view;
@@ -56,7 +56,7 @@ bool place_receivers_grew(struct buf *seen, const struct fsm_members *m)
 size_t place_list_unplaced(struct store_txn *txn, const struct fsm_topic *t, uint32_t *out)
 {
 	size_t n = 0;
-	for (uint32_t i = 0; i < t->partition_count; i++) {
+	for (uint32_t i = 0; i < t->partition_count && !t->stopped; i++) {
 		struct fsm_owner o;
 		fsm_topic_owner(t, i, &o);
 		if (o.owner.len == 0 && !o.leaderless && !fsm_partition_is_held(txn, t->name, i))
@@ -180,7 +180,7 @@ static LUA_JUMPS int set_up_place(lua_State *L)
 	lua_rawsetp(L, LUA_REGISTRYINDEX, &cluster_key);
 	if (!policy_runs_shipped(L))
 		return 0;
-	sandbox_push_module(L, "engine.goals");
+	sandbox_push_module(L, "engine.read.goals");
 	lua_getfield(L, -1, "prepare_placement");
 	lua_rawgetp(L, LUA_REGISTRYINDEX, &cluster_key);
 	cluster_view_push_params(L);

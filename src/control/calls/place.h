@@ -5,7 +5,6 @@
 #ifndef CONTROL_CALLS_PLACE_H
 #define CONTROL_CALLS_PLACE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "control/calls/place.h"
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_load.h"
 #include "control/view/view_replicas.h"
 #include "control/view/view_scope.h"
@@ -16,6 +15,7 @@
 #include "fsm/topics/topics.h"
 #include "fsm/workers/workers.h"
 #include "model/records.h"
+#include "sandbox/lua_value.h"
 
 /* ---- what a policy returns ---- */
 
@@ -321,6 +321,12 @@ int plan_call_repairs(struct policy_set *ps, const struct sandbox_budget *budget
 	return 0;
 }
 
+int plan_call_first_shards(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+                           struct arena *a, struct plan_result *out, struct sandbox_fault *fault)
+{
+	return call_plan(policy_run_first_shards, ps, budget, view, a, out, fault);
+}
+
 void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                         struct arena *a, struct plan_result *plan)
 {
@@ -362,13 +368,13 @@ void plan_note_start(const struct cluster_view *v, const struct plan_intent *in)
 		                                             .bytes = v->scope ? 0 : get_size(v, in) });
 }
 
-void plan_add_intent(struct entry_builder *b, const struct plan_intent *in, int64_t max_moves, bool legacy)
+void plan_add_intent(struct entry_builder *b, const struct plan_intent *in, int64_t max_moves)
 {
 	if (in->abort)
 		entry_builder_add(b, CMD_MOVE_ABORT_IF,
 		                  &(struct cmd_move_abort_if){ in->topic, in->partition, in->topic_id, in->move_id });
 	else if (in->leader.len)
-		fsm_add_election(b, &in->election, in->epoch, legacy);
+		fsm_add_election(b, &in->election);
 	else if (in->cancels)
 		entry_builder_add(b, CMD_MOVE_CANCEL,
 		                  &(struct cmd_move_cancel){ .topic = in->topic,

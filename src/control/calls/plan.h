@@ -51,8 +51,8 @@ const char *plan_validate_replicas(const struct cluster_view *v, struct plan_int
 
 /* Fills in what the intent's command compares with, and `refused` if no such command exists. ERR_* of the store. */
 MUST_CHECK int plan_load_intent(const struct cluster_view *v, struct arena *a, struct plan_intent *in);
-/* Adds the command. With `max_moves` 0 the state machine does not limit moves. `legacy` is for fsm_add_election. */
-void plan_add_intent(struct entry_builder *b, const struct plan_intent *in, int64_t max_moves, bool legacy);
+/* Adds the command. With `max_moves` 0 the state machine does not limit moves. */
+void plan_add_intent(struct entry_builder *b, const struct plan_intent *in, int64_t max_moves);
 
 /* Counts a move or a leadership transfer among the view's recent ones. */
 void plan_note_start(const struct cluster_view *v, const struct plan_intent *in);
@@ -63,6 +63,10 @@ MUST_CHECK int plan_call(struct policy_set *ps, const struct sandbox_budget *bud
 /* The same after that has failed: plans only the repairs, if the policy has rules. See policy_run_repairs. */
 MUST_CHECK int plan_call_repairs(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                                  struct arena *a, struct plan_result *out, struct sandbox_fault *fault);
+/* Plans only what a rollout of workers needs. See policy_run_first_shards. */
+MUST_CHECK int plan_call_first_shards(struct policy_set *ps, const struct sandbox_budget *budget,
+                                      struct cluster_view *view, struct arena *a, struct plan_result *out,
+                                      struct sandbox_fault *fault);
 /* Refuses moves that `allowed` of the placement policy forbids. A fault there refuses them too. */
 void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                         struct arena *a, struct plan_result *plan);

@@ -11,7 +11,7 @@
 #include "codec/json.h"
 #include "codec/json_equal.h"
 #include "codec/utf8.h"
-#include "control/sandbox/lua_value.h"
+#include "sandbox/lua_value.h"
 
 #define NUMBER_SHOWN 40 /* bytes of a number in a reason */
 

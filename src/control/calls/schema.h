@@ -10,7 +10,6 @@
 #ifndef CONTROL_CALLS_SCHEMA_H
 #define CONTROL_CALLS_SCHEMA_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,10 +3,10 @@
 #include <lauxlib.h>
 #include <string.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_replicas.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/former.h"
+#include "sandbox/lua_value.h"
 
 struct verdict_run {
 	struct cluster_view *view;

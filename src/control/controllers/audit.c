@@ -1,13 +1,17 @@
 /* Keep the list of broken rules current, for health, metrics and `why`.
  *
  * Each turn examines one part of the cluster: first of the brokers, and then of each scope of workers. A finished round
- * replaces the published list. A pause stops decisions but not this, so the built-in rebalance policy audits then. */
+ * replaces the published list. A pause or max_moves 0 stops the rebalance policy but not this, so the built-in one
+ * audits then. */
+#include <sys/param.h>
+
 #include "base/clock.h"
 #include "control/controllers/controllers.h"
-#include "control/view/view_scope.h"
+#include "control/controllers/fleets.h"
 
 #define IDLE_MS 10000  /* between rounds, unless the cluster has changed */
 #define TURN_MS 20     /* Small fleets share a turn of this length. */
+#define FLEET_MS 100   /* A round covers every fleet, so the least time between two grows by this for each. */
 #define REST_FACTOR 20 /* An audit takes at most one part in so many of the lane's time. */
 
 static void restart_round(struct audit_round *r)
@@ -43,8 +47,10 @@ static int audit_part(struct passes *p, struct view_scope *scope)
 	struct audit_round *r = &p->audit;
 	struct cluster_view view = p->lane.lv.view;
 	struct sandbox_fault fault;
-	if (scope)
+	if (scope) {
 		view_enter_scope(&view, scope, &p->lane.lv.arena);
+		r->topics_rest_ms = MAX(r->topics_rest_ms, fleets_rest_ms(scope));
+	}
 	r->audit.found.list = &r->list;
 	r->audit.last_unprotected = &p->lane.shared->violations.found.unprotected; /* Only this thread writes it. */
 	const int rc = audit_call(p->lane.policies, r->only_shipped, &view, &r->audit, &fault);
@@ -86,12 +92,17 @@ void audit_turn(struct passes *p, uint64_t now_ms)
 	if (now_ms < r->rest_until_ms || atomic_load(&p->lane.shared->failing_over) ||
 	    (is_new && state == r->state && now_ms < r->began_ms + IDLE_MS))
 		return;
+	const uint64_t topics_rest_ms = view->members->version == r->members_version ? r->topics_rest_ms : 0;
+	if (is_new && now_ms < r->began_ms + MIN(MAX(topics_rest_ms, p->fleets.count * FLEET_MS), IDLE_MS))
+		return;
 	const uint64_t began_ms = clock_mono_ms();
 	if (is_new) {
-		const struct policy_text text = policy_active(p->lane.policies, POLICY_REBALANCE);
-		r->only_shipped = !audit_is_supported(&text) || lane_is_paused(&p->lane, POLICY_REBALANCE);
+		r->only_shipped =
+		    lane_is_paused(&p->lane, POLICY_REBALANCE) || view->settings[FSM_SETTING_MAX_MOVES] <= 0;
 		r->state = state;
 		r->began_ms = now_ms;
+		r->members_version = view->members->version;
+		r->topics_rest_ms = 0;
 	}
 	audit_fleets(p, began_ms);
 	r->rest_until_ms = now_ms + REST_FACTOR * (clock_mono_ms() - began_ms);

@@ -3,6 +3,8 @@
 #include <math.h>
 
 #include "base/clock.h"
+#include "fsm/members/drains.h"
+#include "fsm/serving/serving.h"
 
 /* The rebalance runs at least every 20 s. After a longer gap, something has stopped it, such as a recovery hold. */
 #define QUEUE_VALID_MS 60000
@@ -63,6 +65,22 @@ static int64_t find_least_time_left(struct passes *p, const struct fsm_moves *mo
 	return (int64_t)ceil(fmin(longest, INT32_MAX));
 }
 
+/* The pace of the other moves says nothing about work that cannot be done. */
+static bool is_blocked(const struct cluster_view *v, const struct fsm_moves *moves)
+{
+	struct fsm_drain drain;
+	FSM_EACH_MEMBER (m, v->members) {
+		if (m->draining && fsm_get_drain(v->txn, m->id, &drain) == 0 && drain.code.len > 0)
+			return true;
+	}
+	for (const struct fsm_move *m = moves->items; m < moves->items + moves->count; m++) {
+		const struct fsm_member *source = fsm_members_find(v->members, m->source);
+		if (counts_for_pace(m->cause) && source && fsm_member_fault(source).cause != FSM_FAULT_NONE)
+			return true;
+	}
+	return false;
+}
+
 static int64_t estimate_time_left(struct passes *p, const struct backlog_turn *turn, const struct move_backlog *backlog)
 {
 	struct lane_view *lv = &p->lane.lv;
@@ -82,8 +100,8 @@ static int64_t estimate_time_left(struct passes *p, const struct backlog_turn *t
 		p->pace = (struct move_pace){ 0 };
 	move_pace_add(&p->pace, &sample);
 	const int64_t at_pace_s = move_pace_time_left(&p->pace);
-	if (at_pace_s < 0)
-		return at_pace_s;
+	if (at_pace_s < 0 || is_blocked(&lv->view, &moves))
+		return -1;
 	const int64_t least_s = find_least_time_left(p, &moves);
 	return at_pace_s < least_s ? least_s : at_pace_s;
 }

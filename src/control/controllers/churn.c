@@ -3,6 +3,7 @@
 #include "control/controllers/churn.h"
 
 #include <math.h>
+#include <string.h>
 
 #include "codec/utf8.h"
 #include "control/view/view_load.h"
@@ -63,6 +64,8 @@ static void add_restless(struct buf *list, struct fsm_report_key key, const stru
 	(void)utf8_copy_clean(item.goal, sizeof(item.goal), in->goal);
 	for (size_t i = 0; i < count; i++) {
 		if (items[i].key.subject == key.subject && items[i].key.partition == key.partition) {
+			if (in->leader.len > 0) /* The leadership only follows the moves, so their goal is the cause. */
+				memcpy(item.goal, items[i].goal, sizeof(item.goal));
 			items[i] = item;
 			return;
 		}

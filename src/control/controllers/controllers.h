@@ -21,6 +21,8 @@ enum pass_trigger {
 #define PASS_DECLARE(kind, run, triggers) void run(struct passes *p);
 PASS_MAP(PASS_DECLARE)
 
+/* Reviews the failures of shards if there is a new one, or if it is time. Returns true if a shard's pause is over. */
+bool blame_turn(struct passes *p, uint64_t now_ms);
 void placement_sweep(struct passes *p, uint64_t now_ms); /* places partitions that have no owner */
 bool placement_has_waiting_shards(const struct passes *p);
 void placement_prune(struct passes *p);                /* deletes assignments of partitions that do not exist */
@@ -30,7 +32,8 @@ bool recovery_freezes_assignments(const struct passes *p); /* after a rollback *
 
 /* These run in the pass lane every second. */
 void supervisor_turn(struct passes *p, uint64_t now_ms); /* aborts stalled moves, and finishes replacements */
-void minimums_turn(struct passes *p);                    /* lets wanted values of min_in_sync take effect */
+void rebalance_log_rates(struct passes *p, bool is_urgent, uint64_t now_ms); /* the rules' copy rates */
+void minimums_turn(struct passes *p); /* lets wanted values of min_in_sync take effect */
 void obstacles_turn(struct passes *p, const struct fsm_moves *moves); /* replicates what blocks each drain */
 void audit_turn(struct passes *p, uint64_t now_ms);                   /* finds the partitions that break a rule */
 void workers_turn(struct passes *p);                                  /* supervises the moves and starts of shards */
@@ -39,7 +42,7 @@ void supervisor_reset(struct passes *p);
 void supervisor_set_idle(struct passes *p, const struct cluster_view *v, const struct fsm_move *m, uint64_t idle_ms);
 void audit_reset(struct passes *p);
 
-/* Workers without shards become ready, except those in `scopes` that are not settled. */
+/* Makes the workers ready that can get no shard. It skips the scopes that have not been entered. */
 void workers_mark_spares(struct passes *p, const struct view_scope *scopes);
 
 /* Remember what a plan, or the drain policy, has found in the way of drains. `code` is NULL for nothing. */
@@ -73,6 +76,7 @@ struct admissions {
 
 /* These run in the request lane. */
 bool schema_turn(struct lane *l, struct queue *schemas); /* serves one request; true if more wait */
-uint64_t admission_turn(struct lane *l, struct admissions *a, uint64_t now_ms); /* returns the next deadline */
+uint64_t admission_turn(struct lane *l, struct admissions *a, uint64_t now_ms);   /* returns the next deadline */
+uint64_t rollback_turn(struct lane *l, struct queue *rollbacks, uint64_t now_ms); /* likewise */
 
 #endif /* CONTROL_CONTROLLERS_CONTROLLERS_H */

@@ -2,7 +2,20 @@
 #include "base/log.h"
 #include "control/controllers/controllers.h"
 #include "fsm/members/steps.h"
+#include "fsm/recovery/recovery.h"
 #include "fsm/topics/minimum.h"
+
+/* A held partition has no replicas yet, and may resume with its leader alone in sync. */
+static bool has_held_partition(struct store_txn *txn, const struct fsm_topic *t)
+{
+	struct fsm_recovery hold;
+	const bool may_be_held = fsm_get_recovery(txn, &hold) != 0 || hold.held > 0;
+	for (uint32_t p = 0; may_be_held && p < t->partition_count; p++) {
+		if (fsm_partition_is_held(txn, t->name, p))
+			return true;
+	}
+	return false;
+}
 
 static void activate(struct passes *p, struct str name)
 {
@@ -11,7 +24,7 @@ static void activate(struct passes *p, struct str name)
 	struct topic_extra extra;
 	struct entry_builder b;
 	struct fsm_topic t;
-	if (fsm_get_topic(lv->view.txn, name, &t) != 0 ||
+	if (fsm_get_topic(lv->view.txn, name, &t) != 0 || has_held_partition(lv->view.txn, &t) ||
 	    fsm_get_topic_extra(lv->view.txn, name, &lv->arena, &extra) != 0 ||
 	    fsm_count_shortfall(lv->view.txn, name, extra.min_in_sync_wanted, 1, &lacking) != 0 || lacking.in_sync > 0)
 		return;

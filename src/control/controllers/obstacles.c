@@ -9,7 +9,6 @@
 #include "codec/utf8.h"
 #include "control/controllers/controllers.h"
 #include "control/view/view_replicas.h"
-#include "fsm/formats.h"
 #include "fsm/members/drains.h"
 #include "fsm/workers/workers.h"
 
@@ -197,7 +196,7 @@ void obstacles_turn(struct passes *p, const struct fsm_moves *moves)
 	entry_builder_init(&b);
 	for (size_t i = 0; i < v->members->count && b.count < PASS_PROPOSALS_MAX; i++) {
 		const struct fsm_member *m = &v->members->rows[i];
-		if (m->draining && rule_member_id(m->id) && fsm_get_format(v->txn) >= FSM_FORMAT_3)
+		if (m->draining && rule_member_id(m->id) && !view_has_only_narad_types(v))
 			add_status(p, moves, m->id, &b);
 	}
 	if (b.count > 0)
@@ -213,7 +212,9 @@ static struct view_obstacle try_drain(struct passes *p, const struct fsm_member 
 	struct lane_view *lv = &p->lane.lv;
 	const struct fsm_members *real = lv->view.members;
 	struct fsm_member *rows = arena_dup(&lv->arena, real->rows, real->count * sizeof(*rows));
-	const struct fsm_members members = { .version = real->version, .count = real->count, .rows = rows };
+	const struct fsm_members members = {
+		.version = real->version, .count = real->count, .rows = rows, .has_redis_agents = real->has_redis_agents
+	};
 	struct view_obstacle o = { 0 };
 	struct cluster_view view = lv->view;
 	struct buf reported = { 0 };

@@ -3,17 +3,19 @@
  * A sweep asks the placement policy topic by topic and proposes one entry a topic of insert-only placements: a
  * partition that got an owner meanwhile refuses the entry, and the next sweep sees it. */
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "control/controllers/controllers.h"
-#include "control/view/view_scope.h"
+#include "control/view/view_outage.h"
 #include "fsm/changes/changes.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/placements.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
+#include "fsm/workers/failures.h"
 #include "fsm/workers/workers.h"
 #include "model/commands.h"
 #include "model/entry.h"
@@ -27,8 +29,6 @@ static bool propose(struct passes *p, const struct topic *t, const struct place_
                     const struct place_result *a)
 {
 	const bool copies = q->replicas > 1;
-	if (copies && pass_held_back(p, CMD_REPLICAS_PLACE, false))
-		return true;
 	const bool older = !copies && pass_held_back(p, CMD_PARTITION_PLACE, true);
 	struct entry_builder b;
 	entry_builder_init(&b);
@@ -39,6 +39,16 @@ static bool propose(struct passes *p, const struct topic *t, const struct place_
 	log_debug("sweep.place", "topic=" STR_FMT " partitions=%zu reason=\"%s\"", STR_ARG(t->name), a->placed,
 	          a->reason);
 	return pass_propose(p, POLICY_PLACEMENT, &b, a->placed);
+}
+
+static void count_placed(const struct view_scope *scope, size_t asked, const struct place_result *a)
+{
+	for (size_t i = 0; scope && i < asked; i++) {
+		const struct fsm_member *m =
+		    a->owners[i].count > 0 ? fsm_members_find(&scope->workers, a->owners[i].items[0]) : NULL;
+		if (m)
+			scope->standing[m - scope->rows].placed++;
+	}
 }
 
 /* False ends this turn of the sweep: a spent budget must neither delay the other passes nor block the next topics. */
@@ -56,6 +66,7 @@ static bool call_policy(struct passes *p, const struct topic *record, const stru
 	*is_declined = rc == 0 && a.placed == 0;
 	if (rc != 0)
 		return fault.kind != SANDBOX_FAULT_BUDGET;
+	count_placed(lv->view.scope, q->count, &a);
 	lane_count_intents(p->lane.shared, POLICY_PLACEMENT, SVC_INTENT_REFUSED, a.refused);
 	struct decision_draft d = decision_draft_placement(&p->lane, record->name, q, &a, p->trigger, began_ns);
 	decision_begin(p, &d);
@@ -91,16 +102,38 @@ static bool sweep_failed_shards(struct passes *p, const struct topic *record, st
 	q->count = 0;
 	for (size_t i = 0; i < count && go_on; i++) {
 		struct fsm_shard_fault fault;
+		if (fsm_shard_is_resting(v->txn, record->name, list[i], v->steady_ms))
+			continue;
 		if (!fsm_get_shard_fault(v->txn, record->name, list[i], v->steady_ms, &fault)) {
 			list[q->count++] = list[i];
 			continue;
 		}
+		if (fsm_get_shard_history(v->txn, record->name, list[i]).verdict.blame == BLAME_OUTAGE)
+			fault.tried = STR_LIT(""); /* The few workers that it has not tried are no better. */
 		struct place_request one = *q;
 		one.partitions = &list[i];
 		one.count = 1;
 		go_on = p->outstanding < PASS_PROPOSALS_MAX && sweep_partitions(p, record, &one, scope, &fault, now_ms);
 	}
 	return go_on;
+}
+
+/* Places as many shards as the preferred workers can take within the limit. Returns false if the policy places none.
+ * `go_on` is set as call_policy returns it. */
+static bool place_within_limit(struct passes *p, const struct topic *record, struct place_request q,
+                               struct view_scope *scope, const struct view_outage *outage, uint64_t now_ms, bool *go_on)
+{
+	const size_t count = MIN(q.count, SWEEP_PARTITIONS);
+	bool is_declined = true;
+	size_t free = 0;
+	for (enum view_avoid level = VIEW_AVOID_FAILING; is_declined && level < VIEW_AVOID_NONE; level++) {
+		const size_t before = free;
+		free = view_avoid_full_workers(scope, level, outage);
+		q.count = MIN(count, free);
+		if (free > before)
+			*go_on = call_policy(p, record, &q, now_ms, &is_declined);
+	}
+	return !is_declined;
 }
 
 static bool sweep_topic(struct passes *p, const struct fsm_topic *t, struct view_scope *scope, uint64_t now_ms)
@@ -127,6 +160,17 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, struct view
 	};
 	if (scope && !sweep_failed_shards(p, &record, &q, partitions, scope, now_ms))
 		return false;
+	const struct view_outage outage =
+	    scope && q.count > 0 ? view_find_outage(&lv->view, scope) : (struct view_outage){ 0 };
+	if (outage.limit > 0) {
+		/* If the topic may have shards left, the turn ends here, and the next sweep lists them. */
+		bool go_on = true;
+		if (place_within_limit(p, &record, q, scope, &outage, now_ms, &go_on))
+			return go_on && q.count == 1;
+		p->awaits_workers |= outage.awaits_workers;
+		if (outage.awaits_workers)
+			return true;
+	}
 	for (size_t at = 0; at < q.count; at += SWEEP_PARTITIONS) {
 		struct place_request part = q;
 		part.partitions += at;
@@ -146,16 +190,41 @@ static bool somebody_can_receive(const struct fsm_members *m)
 	return false;
 }
 
-static bool sweep_shards(struct passes *p, const struct fsm_topic *t, uint64_t now_ms)
+/* A scope that this turn of the sweep has entered. A worker that expires can leave hundreds of its topics to place. */
+struct entered_scope {
+	struct view_scope *scope;
+	struct cluster_view view;
+	struct entered_scope *next;
+};
+
+/* NULL if the topic has no worker. */
+static struct entered_scope *enter_scope_of(struct lane_view *lv, struct str topic, struct entered_scope **entered)
+{
+	for (struct entered_scope *e = *entered; e; e = e->next)
+		if (view_scope_has_topic(e->scope, topic))
+			return e;
+	struct view_scope *scope = view_list_scopes(&lv->view, topic, &lv->arena);
+	if (!scope)
+		return NULL;
+	struct entered_scope *e = arena_alloc(&lv->arena, sizeof(*e));
+	*e = (struct entered_scope){ scope, lv->view, *entered };
+	view_enter_scope(&e->view, scope, &lv->arena);
+	view_avoid_trials(scope);
+	*entered = e;
+	return e;
+}
+
+static bool sweep_shards(struct passes *p, const struct fsm_topic *t, struct entered_scope **entered, uint64_t now_ms)
 {
 	struct lane_view *lv = &p->lane.lv;
 	const struct cluster_view brokers = lv->view;
-	struct view_scope *scope =
-	    fsm_is_fenced(brokers.txn, t->name) ? NULL : view_list_scopes(&brokers, t->name, &lv->arena);
-	if (!scope)
+	const struct entered_scope *e =
+	    fsm_is_fenced(brokers.txn, t->name) ? NULL : enter_scope_of(lv, t->name, entered);
+	if (!e)
 		return true;
-	view_enter_scope(&lv->view, scope, &lv->arena);
-	const bool go_on = sweep_topic(p, t, scope, now_ms);
+	lv->view = e->view;
+	e->scope->placed_topic = t->name;
+	const bool go_on = sweep_topic(p, t, e->scope, now_ms);
 	lv->view = brokers;
 	return go_on;
 }
@@ -176,6 +245,7 @@ bool placement_has_waiting_shards(const struct passes *p)
 void placement_sweep(struct passes *p, uint64_t now_ms)
 {
 	struct lane_view *lv = &p->lane.lv;
+	struct entered_scope *entered = NULL;
 	const bool has_brokers = somebody_can_receive(lv->view.members);
 	if (!has_brokers && lv->view.members->workers->count == 0) {
 		p->wanted[POLICY_PLACEMENT] = false;
@@ -193,7 +263,8 @@ void placement_sweep(struct passes *p, uint64_t now_ms)
 		}
 		buf_clear(&p->resume);
 		buf_put(&p->resume, name.p, name.len);
-		if (t.stateless ? !sweep_shards(p, &t, now_ms) : has_brokers && !sweep_topic(p, &t, NULL, now_ms))
+		if (t.stateless ? !sweep_shards(p, &t, &entered, now_ms)
+		                : has_brokers && !sweep_topic(p, &t, NULL, now_ms))
 			return;
 	}
 }

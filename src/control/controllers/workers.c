@@ -5,16 +5,11 @@
 #include "fsm/workers/workers.h"
 #include "base/log.h"
 #include "control/controllers/controllers.h"
-#include "control/view/view_scope.h"
-#include "fsm/formats.h"
+#include "control/view/view_first_shards.h"
+#include "fsm/workers/growth.h"
 #include "fsm/workers/names.h"
 #include "fsm/workers/returns.h"
 #include "fsm/workers/runs.h"
-
-static bool has_format_5(struct passes *p)
-{
-	return fsm_get_format(p->lane.lv.view.txn) >= FSM_FORMAT_5 && !pass_held_back(p, CMD_WORKERS_TIMEOUT, true);
-}
 
 static void propose(struct passes *p, struct entry_builder *b)
 {
@@ -34,32 +29,36 @@ static bool may_be_spare(const struct cluster_view *v, const struct fsm_member *
 	       counts.owned + counts.coming == 0 && fsm_any_topic_is_stateless(v->txn, m->topics);
 }
 
-static bool has_unplaced_shards(struct store_txn *txn, struct str topics)
-{
-	for (struct str name = STR_LIT(""); fsm_next_unplaced(txn, name, &name) == 0;)
-		if (fsm_names_contain(topics, name))
-			return true;
-	return false;
-}
-
-static bool is_being_balanced(const struct view_scope *scopes, struct str id)
-{
-	for (const struct view_scope *s = scopes; s; s = s->next)
-		if (!s->is_settled && fsm_members_find(&s->workers, id))
-			return true;
-	return false;
-}
-
 void workers_mark_spares(struct passes *p, const struct view_scope *scopes)
 {
 	const struct cluster_view *v = &p->lane.lv.view;
 	struct entry_builder b;
 	entry_builder_init(&b);
-	FSM_EACH_MEMBER (m, v->members->workers)
-		if (may_be_spare(v, m) && !is_being_balanced(scopes, m->id) &&
-		    !has_unplaced_shards(v->txn, m->topics) && has_format_5(p))
-			entry_builder_add(&b, CMD_WORKER_SPARE, &(struct cmd_name){ m->id });
+	for (const struct view_scope *s = scopes; s; s = s->next) {
+		for (size_t i = 0; s->standing && i < s->workers.count; i++) {
+			const struct fsm_member *m = fsm_members_find(v->members->workers, s->rows[i].id);
+			if (may_be_spare(v, m) && view_is_spare(v->txn, s, i))
+				entry_builder_add(&b, CMD_WORKER_SPARE, &(struct cmd_name){ m->id });
+		}
+	}
 	propose(p, &b);
+}
+
+/* Without a plan, nothing is known of the layout, so only the numbers and a cordon can make a spare. */
+static void mark_spares_without_plan(struct passes *p)
+{
+	struct lane_view *lv = &p->lane.lv;
+	bool has_candidate = false;
+	FSM_EACH_MEMBER (m, lv->view.members->workers)
+		has_candidate = has_candidate || may_be_spare(&lv->view, m);
+	if (!has_candidate)
+		return;
+	struct view_scope *scopes = view_list_scopes(&lv->view, STR_LIT(""), &lv->arena);
+	for (struct view_scope *s = scopes; s; s = s->next) {
+		struct cluster_view entered = lv->view;
+		view_enter_scope(&entered, s, &lv->arena);
+	}
+	workers_mark_spares(p, scopes);
 }
 
 /* The rebalance then chooses another target, because it avoids late workers. */
@@ -93,11 +92,10 @@ void workers_turn(struct passes *p)
 	entry_builder_init(&b);
 	if (!is_paused)
 		abort_moves_to_late_workers(p, &b);
-	if ((fsm_has_overdue_start(v->txn, v->steady_ms, stall_ms) ||
-	     fsm_has_outdated_worker_name(v->txn, v->steady_ms)) &&
-	    has_format_5(p))
+	if (fsm_has_overdue_start(v->txn, v->steady_ms, stall_ms) ||
+	    fsm_has_overdue_pause(v->txn, v->steady_ms, stall_ms) || fsm_has_outdated_worker_name(v->txn, v->steady_ms))
 		entry_builder_add(&b, CMD_WORKERS_TIMEOUT, &(struct cmd_workers_timeout){ stall_ms });
 	propose(p, &b);
 	if (is_paused || v->settings[FSM_SETTING_MAX_MOVES] <= 0)
-		workers_mark_spares(p, NULL);
+		mark_spares_without_plan(p);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "fsm/partitions/rule_rates.h"
 
 void copy_rates_init(struct copy_rates *r)
 {
@@ -77,6 +78,16 @@ bool copy_rates_replace(struct copy_rates *r, struct buf *given)
 	return has_changed;
 }
 
+struct cmd_rule_rates copy_rates_command(const struct copy_rates *r, struct arena *arena)
+{
+	const struct view_copy_rate *given = (const void *)r->given.data;
+	const size_t count = count_rates(&r->given);
+	struct rule_rate *rates = arena_alloc(arena, count * sizeof(*rates));
+	for (size_t i = 0; i < count; i++)
+		rates[i] = (struct rule_rate){ str_of(given[i].member), given[i].rate };
+	return (struct cmd_rule_rates){ { rates, count } };
+}
+
 void copy_rates_pause(struct copy_rates *r)
 {
 	pthread_mutex_lock(&r->lock);
@@ -84,7 +95,7 @@ void copy_rates_pause(struct copy_rates *r)
 	pthread_mutex_unlock(&r->lock);
 }
 
-int64_t copy_rates_get(struct copy_rates *r, struct str member, int64_t setting)
+int64_t copy_rates_get(struct copy_rates *r, struct store_txn *txn, struct str member, int64_t setting)
 {
 	struct view_copy_rate key = { 0 };
 	if (member.len >= sizeof(key.member))
@@ -92,9 +103,13 @@ int64_t copy_rates_get(struct copy_rates *r, struct str member, int64_t setting)
 	memcpy(key.member, member.p, member.len);
 	pthread_mutex_lock(&r->lock);
 	const struct view_copy_rate *found = find_rate(&r->given, &key);
-	const int64_t rate = found ? found->rate : setting;
+	int64_t rate = found ? found->rate : setting;
+	const bool is_planned = r->is_planned;
 	const bool is_paused = r->is_paused;
 	pthread_mutex_unlock(&r->lock);
+	if (!is_planned && txn)
+		(void)fsm_get_rule_rate(txn, member, &rate);
+	/* A new leader may not know yet that the rebalance is paused. */
 	const bool is_setting_lower = setting > 0 && (rate == 0 || setting < rate);
-	return is_paused && is_setting_lower ? setting : rate;
+	return (is_paused || !is_planned) && is_setting_lower ? setting : rate;
 }

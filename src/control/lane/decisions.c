@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "control/view/view_scope.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "service/service.h"
@@ -16,6 +17,7 @@
 #define VIEW_MAX (2u << 20)          /* bytes of what one saw */
 #define ASSIGNMENT_BYTES 60          /* the least that an assignment takes in it */
 #define REPLICA_BYTES 24             /* and a replica, without its member's id */
+#define SCOPE_TOPICS_MAX 1000        /* Describing more tenants costs many times as much as placing one. */
 #define VIEWS_AT_ONCE 16             /* views written down in a row */
 #define VIEWS_PER_S 10               /* and from then on, at most */
 #define VIEW_TOKEN_BYTES 65536       /* a large one counts as several */
@@ -191,7 +193,7 @@ static void put_squeezed(struct json_writer *w, const struct decision *x)
 static bool may_fit(const struct cluster_view *v)
 {
 	uint64_t count;
-	if (fsm_count_assignments(v->txn, &count) != 0)
+	if ((v->scope && v->scope->topics.count > SCOPE_TOPICS_MAX) || fsm_count_assignments(v->txn, &count) != 0)
 		return false;
 	uint64_t bytes = count * ASSIGNMENT_BYTES;
 	for (size_t i = 0; i < v->members->count && bytes < VIEW_MAX; i++) {
@@ -360,8 +362,9 @@ static void put_intent(struct json_writer *w, const struct decision *x, const st
 	}
 	switch ((enum decision_verb)in->verb) {
 	case DECISION_TO:
+	case DECISION_OWNER:
 		if (from.len > 0)
-			json_field_str(w, "from", from);
+			json_field_str(w, in->verb == DECISION_OWNER ? "owner" : "from", from);
 		if (member.len > 0)
 			json_field_str(w, "to", member);
 		break;
@@ -369,7 +372,8 @@ static void put_intent(struct json_writer *w, const struct decision *x, const st
 	case DECISION_ABORT: json_field_bool(w, "abort", true); break;
 	case DECISION_LEADER: json_field_str(w, "leader", member); break;
 	case DECISION_MEASURE:
-		json_field_str(w, "member", member);
+		if (member.len > 0)
+			json_field_str(w, "member", member);
 		json_field_str(w, "measure", from);
 		break;
 	case DECISION_DEAD:
@@ -397,8 +401,28 @@ static void put_intent(struct json_writer *w, const struct decision *x, const st
 	json_end_object(w);
 }
 
-static void put_decision(struct json_writer *w, const struct decision *x, bool whole, size_t max_intents)
+static bool holds_copy(const struct decision *x, const struct kept_intent *in, struct str member)
 {
+	for (size_t i = 0; i < in->replica_count; i++) {
+		if (str_eq(replica_at(x, in, i), member))
+			return true;
+	}
+	return false;
+}
+
+static bool names(const struct decision *x, const struct kept_intent *in, struct str topic, int64_t partition,
+                  struct str member)
+{
+	return (partition < 0 || in->partition == partition) &&
+	       (topic.len == 0 || str_eq(text_at(x, in->topic), topic)) &&
+	       (member.len == 0 || str_eq(text_at(x, in->member), member) || str_eq(text_at(x, in->from), member) ||
+	        holds_copy(x, in, member));
+}
+
+/* `q` is NULL for the whole decision. A list that shortens the intents keeps those that its filter asks for. */
+static void put_decision(struct json_writer *w, const struct decision *x, const struct svc_decision_query *q)
+{
+	const bool whole = !q;
 	size_t listed = 0, left_out = x->left_out;
 	json_begin_object(w);
 	put_id(w, "id", x);
@@ -425,7 +449,8 @@ static void put_decision(struct json_writer *w, const struct decision *x, bool w
 	for (size_t i = 0; i < x->count; i++) {
 		if (x->items[i].verb == DECISION_WAIT)
 			continue;
-		if (max_intents == 0 || listed++ < max_intents)
+		if (whole || q->max_intents == 0 ||
+		    (names(x, &x->items[i], q->topic, q->partition, q->member) && listed++ < q->max_intents))
 			put_intent(w, x, &x->items[i]);
 		else
 			left_out++;
@@ -441,24 +466,6 @@ static void put_decision(struct json_writer *w, const struct decision *x, bool w
 		put_squeezed(w, x);
 	}
 	json_end_object(w);
-}
-
-static bool holds_copy(const struct decision *x, const struct kept_intent *in, struct str member)
-{
-	for (size_t i = 0; i < in->replica_count; i++) {
-		if (str_eq(replica_at(x, in, i), member))
-			return true;
-	}
-	return false;
-}
-
-static bool names(const struct decision *x, const struct kept_intent *in, struct str topic, int64_t partition,
-                  struct str member)
-{
-	return (partition < 0 || in->partition == partition) &&
-	       (topic.len == 0 || str_eq(text_at(x, in->topic), topic)) &&
-	       (member.len == 0 || str_eq(text_at(x, in->member), member) || str_eq(text_at(x, in->from), member) ||
-	        holds_copy(x, in, member));
 }
 
 static bool fits(const struct decision *x, const struct svc_decision_query *q)
@@ -503,7 +510,7 @@ void decisions_list(struct decisions *d, const struct svc_decision_query *q, str
 			continue;
 		if (cursor->listed++ > 0)
 			buf_putc(out, ',');
-		put_decision(&(struct json_writer){ .out = out }, x, false, q->max_intents);
+		put_decision(&(struct json_writer){ .out = out }, x, q);
 	}
 	cursor->position = n < d->next && cursor->listed < q->limit ? n : 0;
 	pthread_mutex_unlock(&d->lock);
@@ -520,7 +527,7 @@ bool decisions_get(struct decisions *d, struct str id, struct json_writer *w)
 	const struct decision *x = decision_at(d, number);
 	const bool there = x && x->term == term;
 	if (there)
-		put_decision(w, x, true, 0);
+		put_decision(w, x, NULL);
 	pthread_mutex_unlock(&d->lock);
 	return there;
 }

@@ -9,7 +9,6 @@
 #ifndef CONTROL_LANE_DECISIONS_H
 #define CONTROL_LANE_DECISIONS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -30,6 +29,7 @@
 /* DECISION_WAIT proposes nothing: it keeps the reason for a partition that placement left out. */
 enum decision_verb {
 	DECISION_TO,
+	DECISION_OWNER, /* the move of an unreplicated partition, whose owner the policy does not name */
 	DECISION_ABORT,
 	DECISION_LEADER,
 	DECISION_DEAD,

@@ -1,7 +1,7 @@
 /* control/lane/host.h - what the lanes need from their surroundings.
  *
  * There are two hosts. A server (control/server_host.c) has Raft and the system's clocks. The leader of a test cluster
- * (control/testkit/spec_leader.c) has a scratch database and a simulated clock. The controllers reach neither directly,
+ * (trial/spec_leader.c) has a scratch database and a simulated clock. The controllers reach neither directly,
  * so a preview runs the same code as the cluster, and cannot change it.
  * Thread: each function is called on the thread of the lane that it gets. */
 #ifndef CONTROL_LANE_HOST_H

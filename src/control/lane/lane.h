@@ -58,6 +58,8 @@ struct lane_shared {
 	_Atomic uint32_t leaders_accused; /* how many, if they are the majority */
 	_Atomic bool failing_over;        /* the failover lane has proposals in flight */
 	_Atomic uint64_t wakeups;         /* calls of svc_control_wake */
+	struct pool *pool;                /* may be NULL */
+	_Atomic bool is_checking;         /* a test on random clusters has a thread of the pool */
 	struct pending pending;
 	struct copy_rates copy_rates;
 	struct {

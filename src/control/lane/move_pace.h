@@ -2,7 +2,6 @@
 #ifndef CONTROL_LANE_MOVE_PACE_H
 #define CONTROL_LANE_MOVE_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct move_work {

@@ -82,6 +82,7 @@ int64_t pass_get_copy_rate(struct passes *p, const struct fsm_move *move)
 	const struct fsm_member *m = fsm_members_find(v->members, move->target);
 	if (!m || !(m->features & BROKER_COPY_RATE))
 		return 0;
-	const int64_t rate = copy_rates_get(&p->lane.shared->copy_rates, m->id, v->settings[FSM_SETTING_MAX_COPY_RATE]);
+	const int64_t rate =
+	    copy_rates_get(&p->lane.shared->copy_rates, v->txn, m->id, v->settings[FSM_SETTING_MAX_COPY_RATE]);
 	return rate > 0 && rejects_writes(v, move, &p->lane.lv.arena) ? 0 : rate;
 }

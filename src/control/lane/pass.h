@@ -12,6 +12,7 @@
 #include "model/entry.h"
 
 #define PASS_PROPOSALS_MAX 64 /* outstanding at once */
+#define PASS_TICK_MS 10000    /* Policies run at least this often. */
 
 #define BLOCKED_SAID_MAX 64
 
@@ -56,6 +57,21 @@ struct audit_round {
 	bool only_shipped;
 	raft_index state; /* changes with whatever the round depends on */
 	uint64_t began_ms, rest_until_ms;
+	raft_index members_version; /* when the round began */
+	uint64_t topics_rest_ms;    /* see fleets_rest_ms; the longest of this round */
+};
+
+/* See controllers/fleets.h. */
+struct fleets {
+	struct fleet *items;
+	size_t count;
+	raft_index index; /* Changes up to this one have been read. */
+	size_t member_count;
+	uint64_t turn_ms;         /* The scheduler sets this and the next two. */
+	bool wants_all;           /* Every fleet is to be planned. */
+	bool has_ticked;          /* The same for the brokers. */
+	bool brokers_wait;        /* They have changed, and wait for next_plan_ms. */
+	bool has_skipped_brokers; /* in this turn; the scheduler resets it */
 };
 
 /* When the rebalance may plan. */
@@ -72,7 +88,9 @@ struct passes {
 	struct eviction_scan evictions;
 	struct supervisor supervisor;
 	struct audit_round audit;
+	struct fleets fleets;
 	struct move_pace pace;
+	uint64_t rates_logged_ms; /* when the rules' copy rates were last proposed */
 	int64_t paced_copy_rate;  /* the setting max_copy_rate under which `pace` was measured */
 	struct buf restless;      /* see churn.h */
 	struct fsm_lease fences;  /* those that are being timed, */
@@ -88,9 +106,11 @@ struct passes {
 	uint64_t term_began_ms;
 	size_t recovery_brokers;      /* registered ones, while partitions are held */
 	uint64_t recovery_arrival_ms; /* when that number last changed */
-	uint64_t next_tick_ms, next_look_ms, next_prune_ms, next_sweep_ms, next_plan_ms, planned_ms;
+	uint64_t next_tick_ms, next_look_ms, next_blame_ms, next_prune_ms, next_sweep_ms, next_plan_ms, planned_ms;
+	bool awaits_workers;      /* A sweep has left shards for workers that may return in a moment. */
 	bool sweep_is_stuck;      /* The last sweep ended with unplaced partitions and no proposal. */
 	bool only_evens_counts;   /* The last plan and the moves in flight have no other goal. */
+	bool was_paused;          /* The rebalance has been paused since its last turn. */
 	raft_index members_seen;  /* version of the members looked at last */
 	raft_index change_seen;   /* newest one of what else policies go by */
 	struct buf receivers;     /* those that could be given partitions then */
@@ -104,6 +124,8 @@ struct passes {
 	uint32_t plan_window, sweep_window; /* see struct passes_options */
 	bool has_only_workers;              /* the same */
 	size_t deferred_moves;              /* of shards, that the last plans wanted and the pacing put off */
+	uint64_t blame_facts;               /* A sum that changes with each failure or new worker; see blame.c. */
+	raft_index blame_idle_version;      /* of the members, when there was last no failure to review */
 	enum pass_planning planning;
 	uint64_t decision;   /* whose intents are being proposed */
 	size_t said;         /* of them so far */

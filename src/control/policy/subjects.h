@@ -9,8 +9,8 @@
 #ifndef CONTROL_POLICY_SUBJECTS_H
 #define CONTROL_POLICY_SUBJECTS_H
 
-#include "control/sandbox/sandbox.h"
 #include "fsm/members/members.h"
+#include "sandbox/sandbox.h"
 
 enum policy_subject_state {
 	POLICY_SUBJECT_OPEN,

@@ -2,12 +2,12 @@
 
 #include "base/mem.h"
 #include "control/view/view_load.h"
+#include "control/view/view_scope.h"
 #include "fsm/changes/changes.h"
+#include "fsm/members/pools.h"
 #include "fsm/partitions/assignments.h"
 
-#define SKEW 3         /* the smallest difference in one topic's replicas that is reported */
-#define SKEW_RATIO 1.5 /* and the smallest multiple of a member's share */
-#define ROUNDING 1e-9  /* the error of a share that is computed from weights */
+#define ROUNDING 1e-9 /* the error of a share that is computed from weights */
 
 /* A member, and its part of the current topic. */
 struct tally {
@@ -39,7 +39,7 @@ struct summarizer {
 	struct buf findings, positions;
 	uint32_t wanted;
 	struct str pool_name;
-	const struct tally *peak; /* a member with at least SKEW of its replicas */
+	const struct tally *peak; /* a member with more of its replicas than the skew */
 };
 
 static struct tally **find_slot(const struct summarizer *s, struct str id, uint64_t hash)
@@ -66,6 +66,11 @@ static void add_finding(struct summarizer *s, struct survey_finding f)
 }
 
 /* ---- one partition ---- */
+
+static bool has_pools(const struct summarizer *s)
+{
+	return s->query->label.len || s->view->members->has_redis_agents;
+}
 
 static bool is_replaced(const struct fsm_replicas *set, struct str id)
 {
@@ -158,10 +163,10 @@ static int count_partition(struct summarizer *s, const struct fsm_topic *t, uint
 			s->holders[m->position] = m;
 		}
 		buf_put(&s->positions, &m->position, sizeof(m->position));
-		s->summary->uses_weights |= m->in_topic >= SKEW;
-		if (m->in_topic >= SKEW && m->row.weight > 0)
+		s->summary->uses_weights |= m->in_topic > s->query->skew;
+		if (m->in_topic > s->query->skew && m->row.weight > 0)
 			s->peak = m;
-		misplaced |= s->query->label.len && !str_eq(m->row.pool_name, s->pool_name);
+		misplaced |= has_pools(s) && !str_eq(m->row.pool_name, s->pool_name);
 	}
 	const size_t sites = t->replicated ? count_sites(holders, n) : 1;
 	if (sites < n && sites < s->pool_sites[holders[0]->row.pool])
@@ -233,21 +238,21 @@ void summarizer_update_load(const struct summarizer *s, struct topic_summary *su
 
 /* ---- one topic ---- */
 
-static double excess(const struct tally *m)
+static double excess(const struct summarizer *s, const struct tally *m)
 {
-	return m ? ((double)m->in_topic - (SKEW - 1)) / m->row.weight : 0;
+	return m ? ((double)m->in_topic - s->query->skew) / m->row.weight : 0;
 }
 
-static bool is_comparable(const struct summarizer *s, const struct tally *m)
+static bool is_comparable(const struct summarizer *s, const struct tally *m, struct str topic)
 {
-	return m->row.weight > 0 && m->row.pool == s->peak->row.pool;
+	return m->row.weight > 0 && m->row.pool == s->peak->row.pool && view_member_serves(s->view, m->row.id, topic);
 }
 
-static void add_to_group(struct site *group, const struct tally *m)
+static void add_to_group(const struct summarizer *s, struct site *group, const struct tally *m)
 {
 	group->in_topic += m->in_topic;
 	group->weight += m->row.weight;
-	if (excess(m) > excess(group->fullest))
+	if (excess(s, m) > excess(s, group->fullest))
 		group->fullest = m;
 }
 
@@ -261,9 +266,9 @@ static void find_skew(struct summarizer *s, const struct fsm_topic *t)
 	for (uint32_t i = 0; i <= s->query->site_count; i++)
 		s->sites[i] = (struct site){ 0 };
 	for (struct tally *m = s->members; m < s->members + s->query->count; m++) {
-		if (is_comparable(s, m)) {
-			add_to_group(&s->sites[m->row.site], m);
-			add_to_group(&pool, m);
+		if (is_comparable(s, m, t->name)) {
+			add_to_group(s, &s->sites[m->row.site], m);
+			add_to_group(s, &pool, m);
 		}
 	}
 	for (const struct tally *m = s->members; m < s->members + s->query->count; m++) {
@@ -271,12 +276,12 @@ static void find_skew(struct summarizer *s, const struct fsm_topic *t)
 		const bool saturated =
 		    t->replicated && m->row.site != SURVEY_NO_SITE && site->in_topic >= t->partition_count;
 		const struct site *group = saturated ? site : &pool;
-		if (!is_comparable(s, m) || !group->fullest ||
-		    excess(group->fullest) < group->in_topic / group->weight ||
+		if (!is_comparable(s, m, t->name) || !group->fullest ||
+		    excess(s, group->fullest) < group->in_topic / group->weight ||
 		    group->fullest->in_topic / group->fullest->row.weight <
-		        SKEW_RATIO * group->in_topic / group->weight)
+		        s->query->skew_ratio * group->in_topic / group->weight)
 			continue;
-		const double gap = excess(group->fullest) - (m->in_topic + 1) / m->row.weight;
+		const double gap = excess(s, group->fullest) - (m->in_topic + 1) / m->row.weight;
 		if (gap >= widest) {
 			widest = gap;
 			worst.from = group->fullest->held.member;
@@ -301,7 +306,7 @@ static bool leads_too_many(const struct summarizer *s, const struct fsm_topic *t
 	if (!(m->row.leader_weight > 0))
 		return false;
 	const double share = t->partition_count * m->row.leader_weight / s->pool_weights[m->row.pool];
-	return m->leads > SKEW_RATIO * share + ROUNDING && m->leads + ROUNDING >= share + (SKEW - 1);
+	return m->leads > s->query->skew_ratio * share + ROUNDING && m->leads + ROUNDING >= share + s->query->skew;
 }
 
 /* `holders` is the partition's part of the summary's list of that name. */
@@ -341,14 +346,12 @@ static int count_topic(struct summarizer *s, const struct fsm_topic *t)
 {
 	const struct str label = s->query->label;
 	struct topic_extra extra = { 0 };
-	int rc = t->replicated || label.len ? fsm_get_topic_extra(s->view->txn, t->name, &s->arena, &extra) : 0;
+	int rc = t->replicated || has_pools(s) ? fsm_get_topic_extra(s->view->txn, t->name, &s->arena, &extra) : 0;
 	s->peak = NULL;
 	s->wanted = (uint32_t)extra.replicas;
-	s->pool_name = STR_LIT("");
-	for (size_t i = 0; rc == 0 && i < extra.labels.count; i++) {
-		if (str_eq(extra.labels.items[i].key, label))
-			s->pool_name = extra.labels.items[i].value;
-	}
+	if (rc == 0 && has_pools(s))
+		rc = fsm_get_topic_pool(s->view->txn, s->view->members, t->name,
+		                        fsm_read_pool_labels(&extra.labels, label), label, &s->arena, &s->pool_name);
 	for (uint32_t p = 0; rc == 0 && p < t->partition_count; p++)
 		rc = count_partition(s, t, p);
 	if (rc == 0 && s->peak)
@@ -394,7 +397,12 @@ int summarizer_run(struct summarizer *s, const struct fsm_topic *t, struct topic
 uint64_t summarizer_hash(const struct summarizer *s)
 {
 	const struct survey_query *q = s->query;
-	const uint64_t options[] = { s->view->term, fsm_hash(q->metric), fsm_hash(q->label), q->with_history };
+	const uint64_t options[] = { s->view->term,
+		                     fsm_hash(q->metric),
+		                     fsm_hash(q->label),
+		                     q->with_history,
+		                     q->skew,
+		                     (uint64_t)(q->skew_ratio * 1e6) };
 	uint64_t hash = fsm_hash((struct str){ (const char *)options, sizeof(options) });
 	for (const struct survey_member *m = q->members; m < q->members + q->count; m++) {
 		/* No partition has more sites than replicas. */

@@ -47,6 +47,8 @@ struct survey_query {
 	bool with_history;
 	bool with_shared;  /* List the partitions with two replicas in a site; they are always counted. */
 	bool with_leaders; /* the same for SURVEY_SKEWED_LEADER */
+	uint32_t skew;     /* A member is skewed from this many partitions of a topic above its share, */
+	double skew_ratio; /* if it also has this multiple of its share. */
 	const struct survey_member *members;
 	size_t count;
 	uint32_t site_count, pool_count;

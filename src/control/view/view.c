@@ -2,10 +2,10 @@
 #include <lauxlib.h>
 #include <string.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_pacing.h"
 #include "control/view/view_returns.h"
+#include "sandbox/lua_value.h"
 
 void cluster_view_attach(struct cluster_view *v, struct sandbox *sb, struct buf *warnings)
 {

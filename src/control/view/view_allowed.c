@@ -1,4 +1,5 @@
 /* cluster:allowed: the placement policy's word on whether a member may hold a partition, asked by other policies.
+ * A worker is never allowed a topic that it does not serve.
  *
  * The placement policy is loaded into the asking policy's run, once, with its own modules, and pays from its budget. A
  * fault of it there is not the asker's: the answer is then yes, and the core, which asks again in a run of its own,
@@ -6,6 +7,7 @@
 #include <lauxlib.h>
 
 #include "control/view/view_internal.h"
+#include "control/view/view_scope.h"
 
 /* Registry keys: the placement policy's table (false if it has no `allowed`), and records by name. */
 static const char placement_key, topics_key, members_key;
@@ -14,7 +16,7 @@ static const char placement_key, topics_key, members_key;
 static LUA_JUMPS int load_placement(lua_State *L)
 {
 	const struct cluster_view *v = lua_touserdata(L, 1);
-	cluster_view_load_policy(L, v->placement.chunk, v->placement.text, v->placement.params);
+	cluster_view_load_policy(L, &v->placement);
 	cluster_view_inject_fleet(L, v);
 	lua_pushliteral(L, "allowed");
 	if (lua_rawget(L, -2) == LUA_TFUNCTION)
@@ -24,7 +26,7 @@ static LUA_JUMPS int load_placement(lua_State *L)
 	return 1;
 }
 
-bool cluster_view_has_allowed(lua_State *L, struct cluster_view *v)
+static LUA_JUMPS bool has_function(lua_State *L, struct cluster_view *v)
 {
 	if (!v->placement.text.p || !v->sb)
 		return false;
@@ -42,6 +44,11 @@ bool cluster_view_has_allowed(lua_State *L, struct cluster_view *v)
 	const bool has = lua_istable(L, -1);
 	lua_pop(L, 1);
 	return has;
+}
+
+bool cluster_view_has_allowed(lua_State *L, struct cluster_view *v)
+{
+	return (v->scope && v->scope->is_mixed) || has_function(L, v);
 }
 
 static LUA_JUMPS void push_cache(lua_State *L, const char *key)
@@ -85,7 +92,12 @@ int cluster_view_allowed(lua_State *L)
 	const struct str topic = view_check_name(L, 2), member = view_check_name(L, 4);
 	luaL_checkinteger(L, 3);
 	lua_settop(L, 4);
-	if (!cluster_view_has_allowed(L, v)) {
+	if (!view_member_serves(v, member, topic)) {
+		lua_pushboolean(L, 0);
+		lua_pushfstring(L, VIEW_NOT_SERVED, member.p, topic.p);
+		return 2;
+	}
+	if (!has_function(L, v)) {
 		lua_pushboolean(L, 1);
 		return 1;
 	}

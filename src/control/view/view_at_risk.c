@@ -4,10 +4,10 @@
  * left with fewer than `lacking`. Lua could not read them all within its budget, so each group is a sample. */
 #include <lauxlib.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_replicas.h"
 #include "fsm/history.h"
+#include "sandbox/lua_value.h"
 
 #define SAMPLE_MAX 500
 #define READ_MAX 250000 /* With more partitions than this, each call reads another part of them. */

@@ -5,10 +5,10 @@
 #include <string.h>
 
 #include "codec/utf8.h"
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "sandbox/lua_value.h"
 
-/* audit_part() returns the part to examine and `is_brief` if this run is an audit, and otherwise nothing. */
+/* audit_part() returns the part to examine, `is_brief` and `ranges` if this run is an audit, and otherwise nothing. */
 static LUA_JUMPS int view_audit_part(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
@@ -16,16 +16,18 @@ static LUA_JUMPS int view_audit_part(lua_State *L)
 		return 0;
 	lua_pushinteger(L, v->audit->part);
 	lua_pushboolean(L, v->audit->is_brief);
-	return 2;
+	lua_pushstring(L, v->audit->ranges);
+	return 3;
 }
 
-/* audited(next) ends the examination of a part. `next` is nil after the last one. */
+/* audited(next, is_within_topics) ends the examination of a part. `next` is nil after the last one. */
 static LUA_JUMPS int view_audited(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
 	const lua_Integer next = luaL_optinteger(L, 2, 0);
 	if (v->audit && v->audit->part != VIEW_AUDIT_DRAIN) {
 		v->audit->has_run = true;
+		v->audit->reads_other_topics |= !lua_toboolean(L, 3);
 		v->audit->is_complete = next <= v->audit->part;
 		v->audit->part = next;
 	}

@@ -1,7 +1,7 @@
 #include "control/view/view_choices.h"
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "sandbox/lua_value.h"
 
 struct chosen {
 	struct view_choice choice;

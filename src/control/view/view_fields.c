@@ -5,11 +5,11 @@
 #include <lauxlib.h>
 #include <string.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "fsm/serving/withheld.h"
 #include "model/records.h"
 #include "model/view_fields.h"
+#include "sandbox/lua_value.h"
 
 #define IF_0(text)
 #define IF_1(text) text
@@ -252,8 +252,8 @@ static LUA_JUMPS int index_partition(lua_State *L)
 }
 
 /* expose(object) prepares a member or a partition of the engine for the hooks of a pushed layout.
- * expose(object, index, newindex) gives a table these functions as metamethods; the last may be missing. Unlike
- * setmetatable, it does not make the sandbox watch every call of the run. */
+ * expose(object, index) gives a table that function as __index. Unlike setmetatable, it does not make the sandbox
+ * watch every call of the run. */
 static LUA_JUMPS int view_expose(lua_State *L)
 {
 	const int object = 2;
@@ -262,14 +262,8 @@ static LUA_JUMPS int view_expose(lua_State *L)
 	if (lua_getmetatable(L, object))
 		return 0;
 	if (lua_isfunction(L, object + 1)) {
-		const int newindex = object + 2;
-		lua_settop(L, newindex);
 		lua_pushvalue(L, object + 1);
 		set_index(L, object);
-		if (lua_isfunction(L, newindex) && lua_getmetatable(L, object)) {
-			lua_pushvalue(L, newindex);
-			lua_setfield(L, -2, "__newindex");
-		}
 		return 0;
 	}
 	if (!v->sb)

@@ -4,10 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "fsm/partitions/assignments.h"
 #include "model/records.h"
+#include "sandbox/lua_value.h"
 
 #define FOUND_MAX 1000
 #define PARTITION_WORK 4

@@ -2,7 +2,6 @@
 #include <math.h>
 #include <string.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/survey.h"
 #include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
@@ -14,6 +13,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/serving/withheld.h"
 #include "model/protocol.h"
+#include "sandbox/lua_value.h"
 
 #define LIGHTEST_MAX 128
 #define SEEK_SLICES 8 /* With fewer, a walk over all rows of a member is faster than a seek for each topic. */
@@ -165,6 +165,8 @@ static LUA_JUMPS int view_overview(lua_State *L)
 		lua_set_bool(L, "ignores_rules", true);
 	if (v->keeps_counts)
 		lua_set_bool(L, "keeps_counts", true);
+	view_push_overrides(L);
+	lua_setfield(L, -2, "overrides");
 	return 1;
 }
 

@@ -5,8 +5,8 @@
 #include <lauxlib.h>
 #include <string.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "sandbox/lua_value.h"
 
 /* layout() returns the layout's table, the operator's overrides, and whether the run is a trial. For the built-in
  * layout it returns nothing. */
@@ -17,7 +17,7 @@ static LUA_JUMPS int view_layout(lua_State *L)
 		return 0;
 	v->in_layout = true;
 	const struct sandbox_modules callers = sandbox_use_modules(L, &v->layout.modules);
-	cluster_view_load_policy(L, v->layout.chunk, v->layout.text, v->layout.params);
+	cluster_view_load_policy(L, &v->layout);
 	sandbox_use_modules(L, &callers);
 	v->in_layout = false;
 	lua_push_json(L, v->layout.params.len ? v->layout.params : STR_LIT("{}"));

@@ -96,7 +96,7 @@ const struct view_ledger_number view_ledger_numbers[VIEW_LEDGER_NUMBERS] = {
 	LEDGER_NUMBER(bytes),   LEDGER_NUMBER(capacity), LEDGER_NUMBER(arrived), LEDGER_NUMBER(doubtful),
 	LEDGER_NUMBER(freeing), LEDGER_NUMBER(grown),    LEDGER_NUMBER(reports),
 };
-_Static_assert(sizeof(struct fsm_disk) == VIEW_LEDGER_NUMBERS * sizeof(double), "policies see the whole ledger");
+static_assert(sizeof(struct fsm_disk) == VIEW_LEDGER_NUMBERS * sizeof(double), "policies see the whole ledger");
 
 static LUA_JUMPS void put_noise(struct view_out *out, const struct cluster_view *v, struct str id)
 {

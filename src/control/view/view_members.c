@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "codec/utf8.h"
-#include "control/sandbox/lua_value.h"
 #include "control/view/evidence.h"
 #include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
@@ -14,6 +13,7 @@
 #include "control/view/view_show.h"
 #include "fsm/members/members.h"
 #include "model/records.h"
+#include "sandbox/lua_value.h"
 
 static struct view_pending pending_of(const struct cluster_view *v, struct str id)
 {
@@ -101,9 +101,7 @@ static LUA_JUMPS void report_value(lua_State *L, const struct cluster_view *v, c
 	if (!v->sb)
 		return;
 	const char *found = lua_isstring(L, -1) ? lua_tostring(L, -1) : luaL_typename(L, -1);
-	sandbox_misuse(L, lua_pushfstring(L, "members{...}: %s must be %s or %s, not '%s'", lua_tostring(L, -2), one,
-	                                  other, found));
-	lua_pop(L, 1);
+	luaL_error(L, "members{...}: %s must be %s or %s, not '%s'", lua_tostring(L, -2), one, other, found);
 }
 
 static LUA_JUMPS struct str check_choice(lua_State *L, const struct cluster_view *v, const char *one, const char *other)

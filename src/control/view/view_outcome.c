@@ -3,15 +3,17 @@
 #include <lauxlib.h>
 
 #include "codec/utf8.h"
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_queue.h"
+#include "control/view/view_round.h"
+#include "sandbox/lua_value.h"
 
 #define OUTCOME_KEY "veena.outcome"
 #define GOALS_MAX 64
 #define TEXT_MAX 512 /* bytes */
 
-/* outcome{ state =, reason =, summary =, obstacles =, planned_by =, queue =, is_final = } */
+/* outcome{ state =, reason =, summary =, obstacles =, planned_by =, queue =, round =, average_s =,
+ * only_evens_counts =, is_final = } */
 static LUA_JUMPS int view_outcome(lua_State *L)
 {
 	(void)cluster_view_check(L);
@@ -107,6 +109,14 @@ struct view_outcome view_read_outcome(lua_State *L, int reason_at, struct arena 
 		out.queue = view_read_queue(L, a);
 		lua_getfield(L, -1, "is_final");
 		out.is_final = lua_toboolean(L, -1);
+		lua_getfield(L, -2, "only_evens_counts");
+		out.only_evens_counts = lua_toboolean(L, -1);
+		lua_getfield(L, -3, "average_s");
+		out.average_s = lua_tonumber(L, -1);
+		lua_pop(L, 3);
+		struct view_round_numbers *round = arena_alloc(a, sizeof(*round));
+		lua_getfield(L, -1, "round");
+		out.round = view_read_round(L, round) ? round : NULL;
 		lua_pop(L, 1);
 	}
 	lua_pop(L, 1);

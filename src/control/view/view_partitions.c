@@ -1,7 +1,6 @@
 /* Partitions that the view finds by an index: those of a member, moves and copies under way, copies that lack. */
 #include <lauxlib.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
@@ -9,6 +8,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "fsm/workers/workers.h"
+#include "sandbox/lua_value.h"
 
 /* ---- one step of a walk ---- */
 

@@ -2,8 +2,8 @@
  */
 #include "control/view/view_queue.h"
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_outcome.h"
+#include "sandbox/lua_value.h"
 
 #define NUMBER_MAX 0x1p53 /* Larger integers do not survive JSON. */
 

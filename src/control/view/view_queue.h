@@ -2,8 +2,8 @@
 #ifndef CONTROL_VIEW_VIEW_QUEUE_H
 #define CONTROL_VIEW_VIEW_QUEUE_H
 
-#include "control/sandbox/sandbox.h"
 #include "model/move_queue.h"
+#include "sandbox/sandbox.h"
 
 /* Reads the field `queue` of the table on top of the stack. Returns NULL if it is not a table. */
 LUA_JUMPS const struct move_queue *view_read_queue(lua_State *L, struct arena *a);

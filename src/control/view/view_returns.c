@@ -1,9 +1,9 @@
 #include "control/view/view_returns.h"
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_scope.h"
 #include "fsm/workers/returns.h"
+#include "sandbox/lua_value.h"
 
 #define SHARD_WORK 2 /* of looking for one shard's former owner */
 

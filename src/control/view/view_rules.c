@@ -4,11 +4,11 @@
 #include <lauxlib.h>
 #include <math.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "sandbox/lua_value.h"
 
 /* Only `with` of the built-in policy loads this module, so it shows that there are rules even behind a wrapper. */
-#define RULES_MODULE "engine.move_rules"
+#define RULES_MODULE "engine.hooks.move_rules"
 #define SHIPPED_MODULE "shipped.rebalance"
 #define DEFAULTS_MODULE "defaults.rebalance" /* an instance that no policy has changed */
 

@@ -1,109 +1,106 @@
 #include "control/view/view_scope.h"
 
-#include <stdlib.h>
-#include <string.h>
-
 #include "control/view/view_replicas.h"
 #include "control/view/view_show.h"
+#include "fsm/changes/changes.h"
+#include "fsm/workers/failures.h"
+#include "fsm/workers/groups.h"
 #include "fsm/workers/returns.h"
 #include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 
 #define SCOPE_MOVES_MAX 8192 /* This keeps a plan below the limit on its length. */
-#define OUTAGE_END_MS 30000  /* The workers' last failures in one outage are at most this far apart. */
+#define FIRST_SHARD_DELAY_MS 20000
 
-/* A worker serves a topic. Sorted, those of one topic form a run. */
-struct offer {
-	struct str topic;
-	size_t worker;
-};
-
-struct run {
-	const struct offer *first;
-	size_t count;
-};
-
-static int compare_offers(const void *a, const void *b)
+static struct view_scope *new_scope(const struct cluster_view *v, const struct fsm_worker_group *g, struct arena *arena)
 {
-	const struct offer *x = a, *y = b;
-	const int order = str_cmp(x->topic, y->topic);
-	return order ? order : (x->worker > y->worker) - (x->worker < y->worker);
-}
-
-static int compare_workers(const struct run *x, const struct run *y)
-{
-	for (size_t i = 0; i < x->count && i < y->count; i++)
-		if (x->first[i].worker != y->first[i].worker)
-			return x->first[i].worker < y->first[i].worker ? -1 : 1;
-	return (x->count > y->count) - (x->count < y->count);
-}
-
-static int compare_runs(const void *a, const void *b)
-{
-	const struct run *x = a, *y = b;
-	const int order = compare_workers(x, y);
-	return order ? order : str_cmp(x->first->topic, y->first->topic);
-}
-
-/* Returns a run for each stateless topic that has workers. Those with the same workers are adjacent. */
-static struct run *list_runs(const struct cluster_view *v, struct arena *arena, size_t *count)
-{
-	const struct fsm_members *workers = v->members->workers;
-	struct buf list = { 0 };
-	for (size_t i = 0; i < workers->count; i++)
-		for (struct str rest = workers->rows[i].topics, name; fsm_names_next(&rest, &name);)
-			buf_put(&list, &(struct offer){ name, i }, sizeof(struct offer));
-	const size_t total = list.len / sizeof(struct offer);
-	struct offer *offers = arena_dup(arena, list.data, list.len);
-	struct run *runs = arena_alloc(arena, (total + 1) * sizeof(*runs));
-	buf_fini(&list);
-	qsort(offers, total, sizeof(*offers), compare_offers);
-	*count = 0;
-	for (size_t i = 0, end = 0; i < total; i = end) {
-		while (end < total && str_eq(offers[end].topic, offers[i].topic))
-			end++;
-		if (fsm_topic_is_stateless(v->txn, offers[i].topic))
-			runs[(*count)++] = (struct run){ &offers[i], end - i };
-	}
-	qsort(runs, *count, sizeof(*runs), compare_runs);
-	return runs;
-}
-
-static struct view_scope *new_scope(const struct cluster_view *v, const struct run *runs, size_t count,
-                                    struct arena *arena)
-{
-	struct view_scope *s = arena_zalloc(arena, sizeof(*s));
-	struct str *topics = arena_alloc(arena, count * sizeof(*topics));
-	for (size_t i = 0; i < count; i++)
-		topics[i] = runs[i].first->topic;
-	s->topics = (struct str_list){ topics, count };
-	s->rows = arena_alloc(arena, runs->count * sizeof(*s->rows));
-	for (size_t i = 0; i < runs->count; i++)
-		s->rows[i] = v->members->workers->rows[runs->first[i].worker];
-	s->workers = (struct fsm_members){ .version = v->members->version, .count = runs->count, .rows = s->rows };
+	struct view_scope *s = arena_alloc(arena, sizeof(*s));
+	*s = (struct view_scope){ .patterns = g->patterns, .is_mixed = g->is_mixed };
+	s->rows = arena_alloc(arena, g->worker_count * sizeof(*s->rows));
+	for (size_t i = 0; i < g->worker_count; i++)
+		s->rows[i] = *g->workers[i];
+	s->workers = (struct fsm_members){ .version = v->members->version, .count = g->worker_count, .rows = s->rows };
 	return s;
 }
 
 struct view_scope *view_list_scopes(const struct cluster_view *v, struct str topic, struct arena *arena)
 {
 	struct view_scope *first = NULL, **tail = &first;
-	size_t count = 0;
-	const struct run *runs = v->members->workers && v->members->workers->count ? list_runs(v, arena, &count) : NULL;
-	for (size_t i = 0, end = 0; i < count; i = end) {
-		bool is_wanted = topic.len == 0;
-		for (; end < count && compare_workers(&runs[i], &runs[end]) == 0; end++)
-			is_wanted |= str_eq(runs[end].first->topic, topic);
-		if (!is_wanted)
+	if (!v->members->workers)
+		return NULL;
+	for (struct fsm_worker_group *g = fsm_list_worker_groups(v->txn, v->members->workers, arena); g; g = g->next) {
+		if (topic.len > 0 && !patterns_match(g->patterns.items, g->patterns.count, topic))
 			continue;
-		*tail = new_scope(v, &runs[i], end - i, arena);
+		*tail = new_scope(v, g, arena);
 		tail = &(*tail)->next;
 	}
 	return first;
 }
 
-/* Is the shard to blame for its failure on this new worker? After an outage, every shard has failed on proven workers.
- * That must not excuse a bad release, so the excuse ends when the shard runs again. If the new worker was the last to
- * give it up, the excuse begins only when it has failed on the next one. */
+static void count_shards(const struct cluster_view *v, struct view_scope *s, const struct fsm_topic *t)
+{
+	s->shards += t->partition_count;
+	if (t->partition_count == 1)
+		s->tenants += fsm_hash(t->name);
+	for (uint32_t p = 0; p < t->partition_count; p++) {
+		struct fsm_owner o;
+		fsm_topic_owner(t, p, &o);
+		s->sibling_shards += o.owner.len > 0 && t->partition_count > 1;
+		s->resting_shards += o.owner.len == 0 && fsm_shard_is_blamed(v->txn, t->name, p);
+	}
+}
+
+/* The patterns are sorted and do not overlap, so their topics arrive in order. */
+static void list_topics(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
+{
+	struct buf names = { 0 };
+	s->shards = s->sibling_shards = s->resting_shards = s->tenants = 0;
+	for (size_t i = 0; i < s->patterns.count; i++) {
+		struct fsm_served_iter it = { .txn = v->txn, .topics = s->patterns.items[i] };
+		for (struct fsm_topic t; fsm_served_next(&it, &t);) {
+			if (fsm_topic_has_ended(&t))
+				continue;
+			buf_put(&names, &t.name, sizeof(t.name));
+			count_shards(v, s, &t);
+		}
+		fsm_served_close(&it);
+	}
+	s->topics = (struct str_list){ arena_dup(arena, names.data, names.len), names.len / sizeof(struct str) };
+	buf_fini(&names);
+}
+
+bool view_worker_serves(const struct view_scope *s, const struct fsm_member *m, struct str topic)
+{
+	return !s->is_mixed || fsm_topics_match(m->topics, topic);
+}
+
+bool view_member_serves(const struct cluster_view *v, struct str id, struct str topic)
+{
+	const struct fsm_member *m = v->scope && v->scope->is_mixed ? fsm_members_find(v->members, id) : NULL;
+	return !m || view_worker_serves(v->scope, m, topic);
+}
+
+size_t view_scope_seek(const struct view_scope *s, struct str name)
+{
+	size_t low = 0, high = s->topics.count;
+	while (low < high) {
+		const size_t middle = low + (high - low) / 2;
+		if (str_cmp(s->topics.items[middle], name) < 0)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+bool view_scope_has_topic(const struct view_scope *s, struct str name)
+{
+	const size_t at = view_scope_seek(s, name);
+	return at < s->topics.count && str_eq(s->topics.items[at], name);
+}
+
+/* Without a verdict, a shard that also fails on a proven worker must not keep a new one from getting others. That
+ * excuse ends when the shard runs again, and begins only when it has failed after the new worker gave it up. */
 static bool is_excused(const struct cluster_view *v, struct str worker, struct str topic, uint32_t partition,
                        const struct fsm_shard_fault *fault)
 {
@@ -119,55 +116,52 @@ static bool counts_against_owner(const struct cluster_view *v, struct str owner,
 {
 	const struct fsm_run run = fsm_get_run(v->txn, topic, partition);
 	struct fsm_shard_fault fault;
-	return fsm_run_is_offline(&run) && !(fsm_get_shard_fault(v->txn, topic, partition, v->steady_ms, &fault) &&
-	                                     is_excused(v, owner, topic, partition, &fault));
+	if (!fsm_run_is_offline(&run) || fsm_shard_is_blamed(v->txn, topic, partition))
+		return false;
+	return !(fsm_get_shard_fault(v->txn, topic, partition, v->steady_ms, &fault) &&
+	         is_excused(v, owner, topic, partition, &fault));
 }
 
-static void count_shards(const struct cluster_view *v, struct view_scope *s, struct str name)
+/* A worker is in only one scope, so its stored counts are those of this one, and no topic has to be read. */
+static void count_by_worker(const struct cluster_view *v, struct view_scope *s, size_t row)
 {
-	struct fsm_topic t;
-	if (fsm_get_topic(v->txn, name, &t) != 0)
+	const struct fsm_member *m = &s->rows[row];
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	if (fsm_get_member_counts(v->txn, m->id, &s->counts[row]) == 0)
+		s->moves += s->counts[row].coming;
+	if (m->worker.readiness != FSM_WORKER_FAILING)
 		return;
-	for (uint32_t p = 0; p < t.partition_count; p++) {
-		struct fsm_owner o;
-		fsm_topic_owner(&t, p, &o);
-		const struct fsm_member *owner = fsm_members_find(&s->workers, o.owner);
-		const struct fsm_member *target = o.target.len ? fsm_members_find(&s->workers, o.target) : NULL;
-		if (owner) {
-			s->counts[owner - s->rows].owned++;
-			s->counts[owner - s->rows].leaving += target != NULL;
-		}
-		if (owner && owner->worker.readiness == FSM_WORKER_FAILING)
-			s->standing[owner - s->rows].is_suspect |= counts_against_owner(v, owner->id, name, p);
-		if (target)
-			s->counts[target - s->rows].coming++;
-		s->moves += target != NULL;
-	}
+	for (int rc = fsm_held_open(&it, v->txn, m->id, NULL); rc == 0 && fsm_place_next(&it, &at) == 0;)
+		if (at.roles & FSM_ROLE_OWNER)
+			s->standing[row].is_suspect |= counts_against_owner(v, m->id, at.topic, at.partition);
+	fsm_place_close(&it);
 }
 
-/* A worker that has given up a shard with an error gets no more for a while, or as the emptiest it would attract them
- * all. That also keeps the rebalance from sending it a healthy shard in exchange. Each shard blames only one worker,
- * so that one which fails everywhere does not close the whole fleet.
- *
- * A worker that has never proven itself probably has a bad release, so every shard that it has given up counts against
- * it, however many such workers there are. But if the shard fails on a proven worker too, the new one needs other
- * shards to become ready. */
-static void weigh_fault(const struct cluster_view *v, struct view_scope *s, struct fsm_place at,
-                        const struct fsm_shard_fault *fault)
+/* This stands in for the liveness policy, in format 8 or while it is paused. A worker that has given up a shard gets no
+ * more for a while, or as the emptiest it would attract them all. A shard counts against only one proven worker, so
+ * that one which fails everywhere does not close the whole fleet. */
+static void weigh_unreviewed_fault(const struct cluster_view *v, struct view_scope *s, struct fsm_place at,
+                                   const struct fsm_shard_fault *fault)
 {
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
 		struct view_worker *w = &s->standing[i];
-		if (str_eq(m->id, fault->worker) && fault->steady_ms > w->failed_ms)
-			w->failed_ms = fault->steady_ms;
-		if (m->worker.readiness == FSM_WORKER_FAILING) {
-			if (!w->is_suspect && fsm_shard_was_given_up_by(fault, m->id))
-				w->is_suspect = !is_excused(v, m->id, at.topic, at.partition, fault);
-		} else if (str_eq(m->id, fault->blamed)) {
-			w->is_blamed = true;
-			w->fails_alone |= fsm_shard_failed_only_on(v->txn, at.topic, at.partition, m->id, v->steady_ms);
-		}
+		if (m->worker.readiness != FSM_WORKER_FAILING)
+			w->is_failing |= str_eq(m->id, fault->blamed);
+		else if (!w->is_suspect && fsm_shard_was_given_up_by(fault, m->id))
+			w->is_suspect = !is_excused(v, m->id, at.topic, at.partition, fault);
 	}
+}
+
+/* Otherwise each try of a bad shard would push a healthy one to the worker that it has left. */
+static void keep_place_of_blamed_shard(const struct cluster_view *v, struct view_scope *s, struct fsm_place at,
+                                       const struct fsm_shard_fault *fault)
+{
+	const struct fsm_member *m = fsm_members_find(&s->workers, fault->blamed);
+	const struct str owner = fsm_shard_owner(v->txn, at.topic, at.partition).owner;
+	if (m && m->worker.readiness == FSM_WORKER_PROVEN && owner.len > 0 && !str_eq(owner, m->id))
+		s->standing[m - s->rows].is_short = true;
 }
 
 static void weigh_faults(const struct cluster_view *v, struct view_scope *s)
@@ -175,10 +169,16 @@ static void weigh_faults(const struct cluster_view *v, struct view_scope *s)
 	struct fsm_place_iter it = { 0 };
 	struct fsm_shard_fault fault;
 	struct fsm_place at;
-	for (int rc = fsm_shard_faults_open(&it, v->txn); rc == 0 && fsm_place_next(&it, &at) == 0;)
-		if (fsm_get_shard_fault(v->txn, at.topic, at.partition, v->steady_ms, &fault) &&
-		    view_shows_topic(v, at.topic, true))
-			weigh_fault(v, s, at, &fault);
+	for (int rc = fsm_shard_faults_open(&it, v->txn); rc == 0 && fsm_place_next(&it, &at) == 0;) {
+		if (!fsm_get_shard_fault(v->txn, at.topic, at.partition, v->steady_ms, &fault) ||
+		    !view_shows_topic(v, at.topic, true))
+			continue;
+		const struct fsm_shard_history h = fsm_get_shard_history(v->txn, at.topic, at.partition);
+		if (h.verdict.blame == BLAME_SHARD)
+			keep_place_of_blamed_shard(v, s, at, &fault);
+		else if (h.failures == 0 || h.has_unreviewed_error)
+			weigh_unreviewed_fault(v, s, at, &fault);
+	}
 	fsm_place_close(&it);
 }
 
@@ -195,49 +195,59 @@ static bool is_stated_as(const struct cluster_view *v, struct str id, const char
 	       view_get_stated_integer(v, fsm_member_key(FSM_REPORT_STATED, id), avoided, INT64_MIN);
 }
 
-static int compare_times(const void *a, const void *b)
+static void follow_verdict(const struct cluster_view *v, struct view_scope *s, size_t row)
 {
-	const uint64_t *x = a, *y = b;
-	return (*x > *y) - (*x < *y);
+	const struct fsm_worker_history h = fsm_get_worker_history(v->txn, s->rows[row].id);
+	struct view_worker *w = &s->standing[row];
+	if (!h.paused_until_ms)
+		return;
+	w->has_verdict = true;
+	w->is_on_trial = v->steady_ms >= h.paused_until_ms && !h.trial_ms && s->counts[row].coming == 0;
+	/* A worker keeps a shard that hangs. One such shard may be at fault itself, so it does not prevent the trial.
+	 */
+	w->is_suspect = !w->is_on_trial || (w->is_suspect && s->counts[row].owned != 1);
 }
 
-/* Most workers are blamed for minutes after an outage, or if a small group has a shard with bad data. A machine that is
- * broken meanwhile shows in a failure that no other worker has shared, or that comes well after those of the others. */
-static bool is_broken(const struct view_scope *s, const struct view_worker *w)
+/* A delay grows to minutes, and a rollback inherits it. So a delayed worker gets the one shard that makes it ready. */
+static void follow_delay(const struct cluster_view *v, struct view_scope *s, size_t row)
 {
-	const bool fails_later = w->failed_ms > s->outage_ms + OUTAGE_END_MS;
-	return w->is_blamed && (fails_later || (w->fails_alone && !s->most_fail_alone));
+	const struct fsm_member *m = &s->rows[row];
+	struct view_worker *w = &s->standing[row];
+	w->is_delayed = m->last_resort;
+	if (!w->is_delayed)
+		return;
+	const bool is_untried = m->worker.readiness != FSM_WORKER_PROVEN &&
+	                        s->counts[row].owned + s->counts[row].coming == 0 &&
+	                        (w->is_on_trial || m->worker.readiness == FSM_WORKER_WAITING);
+	w->is_on_trial = is_untried && v->steady_ms >= m->worker.since_ms + FIRST_SHARD_DELAY_MS;
+	w->has_verdict |= w->is_on_trial;
+	w->is_suspect |= !w->is_on_trial;
 }
 
 /* Suspects do not count towards a majority: a crash loop or a bad release can leave any number of them. Nor do
- * workers that are not ready. The rebalance takes no shard from an avoided worker, so a new one beside a single blamed
- * worker would pass for a spare, and its release would go untested. */
-static void assess_workers(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
+ * workers that are not ready. The balance takes no shard from an avoided worker, so a new one beside a single failing
+ * worker would not get its share. */
+static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 {
-	uint64_t *failed_ms = arena_alloc(arena, (s->workers.count + 1) * sizeof(*failed_ms));
-	size_t receivers = 0, blamed = 0, alone = 0;
+	size_t receivers = 0, failing = 0;
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
 		struct view_worker *w = &s->standing[i];
 		w->receives = m->alive && (m->placeable || m->last_resort) && !m->draining;
-		w->is_suspect |= m->last_resort || fsm_worker_awaits_predecessor(v->txn, m->id);
+		follow_verdict(v, s, i);
+		w->is_suspect |= fsm_worker_awaits_predecessor(v->txn, m->id);
 		w->is_suspect |= is_stated_as(v, m->id, "suspect");
-		w->is_blamed |= is_stated_as(v, m->id, "failing");
+		follow_delay(v, s, i);
+		w->is_failing |= is_stated_as(v, m->id, "failing");
 		w->is_late = view_worker_is_late(v, m->id);
 		const bool is_unready =
 		    m->worker.readiness == FSM_WORKER_WAITING || m->worker.readiness == FSM_WORKER_FAILING;
 		if (w->receives && !w->is_suspect && !is_unready) {
-			failed_ms[receivers++] = w->failed_ms;
-			blamed += w->is_blamed;
-			alone += w->fails_alone;
+			receivers++;
+			failing += w->is_failing || w->is_short;
 		}
 	}
-	s->most_fail = 2 * blamed > receivers;
-	s->most_fail_alone = 2 * alone > receivers;
-	if (s->most_fail) {
-		qsort(failed_ms, receivers, sizeof(*failed_ms), compare_times);
-		s->outage_ms = failed_ms[(receivers - 1) / 2];
-	}
+	s->most_fail = 2 * failing > receivers;
 }
 
 static bool is_avoided(const struct view_scope *s, size_t row, enum view_avoid level,
@@ -245,9 +255,8 @@ static bool is_avoided(const struct view_scope *s, size_t row, enum view_avoid l
 {
 	const struct view_worker *w = &s->standing[row];
 	const struct str id = s->rows[row].id;
-	if (level <= VIEW_AVOID_FAILING && !s->most_fail && (w->is_blamed || (fault && fsm_shard_has_tried(fault, id))))
-		return true;
-	if (level <= VIEW_AVOID_FAILING && is_broken(s, w))
+	const bool has_failed = w->is_failing || w->is_short || (fault && fsm_shard_has_tried(fault, id));
+	if (level <= VIEW_AVOID_FAILING && !s->most_fail && has_failed)
 		return true;
 	if (level <= VIEW_AVOID_SUSPECT && w->is_suspect)
 		return true;
@@ -263,11 +272,18 @@ size_t view_avoid_workers(struct view_scope *s, enum view_avoid level, const str
 		struct fsm_member *m = &s->rows[i];
 		if (!s->standing[i].receives)
 			continue;
-		m->placeable = !is_avoided(s, i, level, fault);
-		m->last_resort = !m->placeable && !fault && !s->standing[i].is_late;
+		const bool serves = s->placed_topic.len == 0 || view_worker_serves(s, m, s->placed_topic);
+		m->placeable = serves && !is_avoided(s, i, level, fault);
+		m->last_resort = serves && !m->placeable && !fault && !s->standing[i].is_late;
 		left += m->placeable;
 	}
 	return left;
+}
+
+void view_avoid_trials(struct view_scope *s)
+{
+	for (size_t i = 0; i < s->workers.count; i++)
+		s->standing[i].is_suspect |= s->standing[i].is_on_trial;
 }
 
 /* The move of a shard copies nothing, like a leadership transfer. A stopping worker's shards must all fit into one
@@ -280,6 +296,32 @@ static int64_t move_budget(const struct cluster_view *v, const struct view_scope
 		if (s->rows[i].draining)
 			budget += 2 * (int64_t)s->counts[i].owned;
 	return budget < SCOPE_MOVES_MAX ? budget : SCOPE_MOVES_MAX;
+}
+
+static bool has_placeable_worker(const struct view_scope *s, struct str topic)
+{
+	FSM_EACH_MEMBER (m, &s->workers)
+		if (m->placeable && !m->draining && view_worker_serves(s, m, topic))
+			return true;
+	return false;
+}
+
+/* In a mixed scope, a level that leaves a worker may leave none for the topic of a shard that has to move. */
+static void admit_last_resorts(const struct cluster_view *v, struct view_scope *s, struct str draining)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	for (int rc = fsm_held_open(&it, v->txn, draining, NULL); rc == 0 && fsm_place_next(&it, &at) == 0;) {
+		if (has_placeable_worker(s, at.topic))
+			continue;
+		for (struct fsm_member *m = s->rows; m < s->rows + s->workers.count; m++) {
+			if (m->last_resort && view_worker_serves(s, m, at.topic)) {
+				m->placeable = true;
+				m->last_resort = false;
+			}
+		}
+	}
+	fsm_place_close(&it);
 }
 
 void view_enter_scope(struct cluster_view *v, struct view_scope *s, struct arena *arena)
@@ -295,19 +337,22 @@ void view_enter_scope(struct cluster_view *v, struct view_scope *s, struct arena
 		s->rows[i].draining |= fsm_in_maintenance(&s->rows[i]);
 	s->counts = arena_zalloc(arena, s->workers.count * sizeof(*s->counts));
 	s->standing = arena_zalloc(arena, s->workers.count * sizeof(*s->standing));
-	for (size_t i = 0; i < s->topics.count; i++)
-		count_shards(v, s, s->topics.items[i]);
+	list_topics(v, s, arena);
+	for (size_t i = 0; i < s->workers.count; i++)
+		count_by_worker(v, s, i);
 	if (v->settings[FSM_SETTING_MAX_MOVES] > 0)
 		v->settings[FSM_SETTING_MAX_MOVES] = move_budget(v, s);
 	weigh_faults(v, s);
-	assess_workers(v, s, arena);
+	assess_workers(v, s);
 	for (enum view_avoid level = VIEW_AVOID_FAILING; level < VIEW_AVOID_NONE; level++)
 		if (view_avoid_workers(s, level, NULL) > 0)
 			break;
+	for (size_t i = 0; s->is_mixed && i < s->workers.count; i++)
+		if (s->rows[i].draining)
+			admit_last_resorts(v, s, s->rows[i].id);
 }
 
 bool view_shows_topic(const struct cluster_view *v, struct str name, bool stateless)
 {
-	return v->scope ? str_is_among(name, v->scope->topics.items, v->scope->topics.count)
-	                : !stateless || v->shows_stateless;
+	return v->scope ? view_scope_has_topic(v->scope, name) : !stateless || v->shows_stateless;
 }

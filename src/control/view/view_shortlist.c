@@ -1,17 +1,17 @@
 /* cluster:shortlist(query): the rows of cluster:fleet() without the members that a new topic cannot reach.
  *
  * Making a Lua table for each of a thousand brokers costs far more than placing a topic. The policy supplies the order
- * in which members take their turns, and this file only cuts each site's queue short. policies/engine/shortlist.lua
- * builds the query, and the README beside it describes the fields. */
+ * in which members take their turns, and this file only cuts each site's queue short.
+ * policies/engine/place/shortlist.lua builds the query, and the README beside it describes the fields. */
 #include <stdlib.h>
 
 #include <math.h>
 
 #include "base/mem.h"
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "fsm/changes/changes.h"
 #include "fsm/members/tags.h"
+#include "sandbox/lua_value.h"
 
 enum { QUERY = 2, KEY_FUNCTION, KEY_ARGUMENT, TAG_CACHE }; /* stack slots */
 

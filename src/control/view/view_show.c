@@ -3,10 +3,10 @@
 
 #include <stdlib.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_replicas.h"
 #include "fsm/changes/changes.h"
+#include "sandbox/lua_value.h"
 
 /* ---- Values ---- */
 
@@ -162,7 +162,7 @@ static LUA_JUMPS bool put_stated(struct view_out *out, const char *name, const s
 
 /* ---- Records ---- */
 
-#define FUNCTION(name, type, record, fleet, copy, since, kit, show) view_field_##show,
+#define FUNCTION(name, type, record, fleet, copy, kit, show) view_field_##show,
 
 static view_show_fn *const *const functions[VIEW_RECORD_COUNT] = {
 	[VIEW_CLUSTER] = (view_show_fn *const[]){ VIEW_CLUSTER_FIELDS(FUNCTION) },

@@ -62,7 +62,7 @@ LUA_JUMPS void view_show_assignment(struct view_out *out, const struct cluster_v
 	LUA_JUMPS void view_field_##show(struct view_out *out, const char *name, const struct view_subject *s)
 typedef void view_show_fn(struct view_out *out, const char *name, const struct view_subject *s);
 
-#define VIEW_DECLARE_SHOW(name, type, record, fleet, copy, since, kit, show) VIEW_SHOW(show);
+#define VIEW_DECLARE_SHOW(name, type, record, fleet, copy, kit, show) VIEW_SHOW(show);
 /* Several rows share a function. */
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wredundant-decls"

@@ -4,6 +4,7 @@
 #include "control/view/view_show.h"
 #include "fsm/members/drains.h"
 #include "fsm/partitions/move_list.h"
+#include "fsm/workers/workers.h"
 #include "model/protocol.h"
 #include "model/records.h"
 
@@ -141,6 +142,18 @@ VIEW_SHOW(stopping)
 	view_put_flag(out, name, s->member->worker.is_leaving);
 }
 
+/* Without this field, a worker serves all topics of its group. */
+VIEW_SHOW(worker_topics)
+{
+	if (!s->v->scope || !s->v->scope->is_mixed || s->member->topics.len == 0)
+		return;
+	json_key(out->w, name);
+	json_begin_array(out->w);
+	for (struct str rest = s->member->topics, pattern; fsm_names_next(&rest, &pattern);)
+		json_put_str(out->w, pattern);
+	json_end_array(out->w);
+}
+
 /* A worker that its group avoids is shown as not placeable, but it takes shards again when the reason has ended. */
 VIEW_SHOW(avoided)
 {
@@ -150,7 +163,7 @@ VIEW_SHOW(avoided)
 		return;
 	if (w->is_suspect && !(s->member->observed.marks & MARK_DELAYED))
 		view_put_text(out, name, STR_LIT("suspect"));
-	else if (w->is_blamed)
+	else if (w->is_failing || w->is_short)
 		view_put_text(out, name, STR_LIT("failing"));
 	else if (!s->member->placeable)
 		view_put_text(out, name, str_of(w->is_late ? "late" : "delayed"));

@@ -1,10 +1,10 @@
 /* The fields of a topic, an assignment and a replica. view_load.c has a partition's reports and history. */
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_replicas.h"
 #include "control/view/view_returns.h"
 #include "control/view/view_show.h"
 #include "fsm/partitions/move_causes.h"
+#include "sandbox/lua_value.h"
 
 VIEW_SHOW(schema_version)
 {

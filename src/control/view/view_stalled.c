@@ -2,7 +2,6 @@
 #include <stdio.h>
 
 #include "base/clock.h"
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_replicas.h"
 #include "control/view/view_show.h"
@@ -10,6 +9,7 @@
 #include "fsm/partitions/redundancy.h"
 #include "fsm/serving/blame.h"
 #include "fsm/serving/withheld.h"
+#include "sandbox/lua_value.h"
 
 #define PARTITIONS_PER_CALL 1000
 

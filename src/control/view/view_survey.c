@@ -3,9 +3,9 @@
  * The policy defines each member's site, pool and weight, and decides what to do about the findings.
  * policies/engine/README.md describes the arguments and the result. */
 #include "base/cpu_time.h"
-#include "control/sandbox/lua_value.h"
 #include "control/view/survey.h"
 #include "control/view/view_internal.h"
+#include "sandbox/lua_value.h"
 
 enum { ARG_MEMBERS = 2, ARG_OPTIONS, SITE_NUMBERS, POOL_NUMBERS, SITE_NAMES, POOL_NAMES };
 
@@ -134,7 +134,14 @@ int view_survey(lua_State *L)
 	q.with_shared = lua_toboolean(L, -1);
 	push_field(L, ARG_OPTIONS, "leaders");
 	q.with_leaders = lua_toboolean(L, -1);
-	lua_pop(L, 3);
+	push_field(L, ARG_OPTIONS, "skew");
+	const lua_Integer skew = lua_tointeger(L, -1);
+	push_field(L, ARG_OPTIONS, "skew_ratio");
+	q.skew_ratio = lua_tonumber(L, -1);
+	luaL_argcheck(L, skew >= 0 && skew <= INT32_MAX && q.skew_ratio >= 0 && q.skew_ratio <= INT32_MAX, ARG_OPTIONS,
+	              "skew or skew_ratio is out of range");
+	q.skew = (uint32_t)skew;
+	lua_pop(L, 5);
 	read_members(L, v, &q);
 	const uint64_t began_ns = cpu_time_thread_ns();
 	view_check_read(L, survey_run(v, &q, &r));

@@ -2,7 +2,6 @@
 #include <lauxlib.h>
 #include <string.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
@@ -12,6 +11,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/records.h"
+#include "sandbox/lua_value.h"
 
 static LUA_JUMPS bool find_topic(lua_State *L, const struct cluster_view *v, struct str name, struct fsm_topic *out)
 {
@@ -53,13 +53,16 @@ static LUA_JUMPS int view_topic(lua_State *L)
 /* Opens, takes one, closes: between two steps of a Lua iterator nothing is held. */
 int view_next_topic(const struct cluster_view *v, struct str prefix, struct str after, struct fsm_topic *out)
 {
-	for (size_t i = 0; v->scope && i < v->scope->topics.count; i++) {
-		const struct str name = v->scope->topics.items[i];
-		if (str_starts(name, prefix) && str_cmp(name, after) > 0)
-			return fsm_get_topic(v->txn, name, out);
+	if (v->scope) {
+		const struct str_list topics = v->scope->topics;
+		size_t at = view_scope_seek(v->scope, str_cmp(after, prefix) > 0 ? after : prefix);
+		at += at < topics.count && str_eq(topics.items[at], after);
+		if (at == topics.count || !str_starts(topics.items[at], prefix))
+			return ERR_NOTFOUND;
+		return fsm_get_topic(v->txn, topics.items[at], out);
 	}
 	struct fsm_topic_iter it = { 0 };
-	int rc = v->scope ? ERR_NOTFOUND : fsm_topic_iter_open(&it, v->txn, prefix, after);
+	int rc = fsm_topic_iter_open(&it, v->txn, prefix, after);
 	while (rc == 0 && (rc = fsm_topic_iter_next(&it, out)) == 0 && !view_shows_topic(v, out->name, out->stateless))
 		continue;
 	fsm_topic_iter_close(&it);

@@ -2,11 +2,11 @@
 #include <lauxlib.h>
 #include <stdlib.h>
 
-#include "control/sandbox/lua_value.h"
 #include "control/view/view_audit.h"
 #include "control/view/view_internal.h"
 #include "control/view/worklist.h"
 #include "fsm/partitions/assignments.h"
+#include "sandbox/lua_value.h"
 
 #define KNOWN_SLOTS 127
 #define LISTED_MAX 2000 /* items of each state; a run could not examine more */

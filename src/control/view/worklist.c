@@ -64,7 +64,7 @@ bool worklists_want_plan(struct worklists *all)
 
 struct worklist *worklist_of(struct worklists *all, const struct cluster_view *v)
 {
-	const uint64_t fleet = v->scope && v->scope->topics.count > 0 ? fsm_hash(v->scope->topics.items[0]) : 0;
+	const uint64_t fleet = v->scope ? fsm_hash(v->scope->patterns.items[0]) : 0;
 	struct worklist **link = &all->first;
 	while (*link && (*link)->fleet != fleet) {
 		if (v->now_s > (*link)->used_s + UNUSED_S)

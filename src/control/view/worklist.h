@@ -2,8 +2,8 @@
  *
  * A policy keeps no state, and one run can examine only a few thousand partitions. The worklist lets the rebalance and
  * the audit start with the topics that have changed, and return to a violation until it is corrected. The core only
- * notices changes; policies/engine/worklist.lua assigns the other states. The list is not replicated, so a new leader
- * examines everything once.
+ * notices changes; policies/engine/list/worklist.lua assigns the other states. The list is not replicated, so a new
+ * leader examines everything once.
  * Thread: that of the view. */
 #ifndef CONTROL_VIEW_WORKLIST_H
 #define CONTROL_VIEW_WORKLIST_H

@@ -15,7 +15,6 @@
  */
 #include <assert.h>
 #include <pthread.h>
-#include <stdalign.h>
 #include <string.h>
 
 #include "base/mem.h"

@@ -14,7 +14,6 @@
 #ifndef FSM_CHANGES_CHANGES_H
 #define FSM_CHANGES_CHANGES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

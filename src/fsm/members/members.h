@@ -11,7 +11,6 @@
 #ifndef FSM_MEMBERS_MEMBERS_H
 #define FSM_MEMBERS_MEMBERS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -69,6 +68,7 @@ struct fsm_member {
 	bool leased; /* it may still be writing */
 	struct fsm_observed observed;
 	bool cordoned;
+	bool is_redis_agent; /* It has the tag driver=redis, and is not a worker. */
 	struct maintenance maintenance;
 	struct str topics; /* of a worker; see fsm_names_next */
 	struct fsm_worker worker;
@@ -96,6 +96,7 @@ struct fsm_members {
 	const struct fsm_member **by_hash; /* Open addressing, at most half full. NULL: search the rows. */
 	size_t hash_mask;
 	const struct fsm_members *workers; /* Set by fsm_members_load, in the outer table only. */
+	bool has_redis_agents;
 };
 const struct fsm_member *fsm_members_find(const struct fsm_members *m, struct str id); /* NULL: no such member */
 void fsm_members_index(struct fsm_members *m, struct arena *arena); /* Fills `by_hash` of a new table. */
@@ -109,6 +110,7 @@ size_t fsm_members_total(const struct fsm_members *table);                      
 size_t fsm_members_position(const struct fsm_members *table, const struct fsm_member *m); /* in that walk, from 0 */
 /* Is it a server with no broker beside it, in a cluster that has brokers? Nothing would store a partition on it. */
 bool fsm_server_lacks_broker(const struct fsm_members *table, const struct fsm_member *m);
+bool fsm_has_broker(const struct fsm_members *table); /* of its own, or beside a server */
 /* Why no partition may be given to it: 0, or FSM_MEMBER_NOT_FOUND, FSM_TARGET_NOT_ALIVE, FSM_TARGET_DRAINING,
  * FSM_TARGET_NOT_PLACEABLE of fsm/fsm.h. The one rule for requests, policies and the log. */
 int fsm_members_receiver(const struct fsm_members *m, struct str id);

@@ -7,6 +7,7 @@
 #include "fsm/formats.h"
 #include "fsm/members/maintenance.h"
 #include "fsm/members/members_internal.h"
+#include "fsm/members/pools.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/withheld.h"
 #include "fsm/workers/workers_internal.h"
@@ -248,15 +249,18 @@ const struct fsm_member *fsm_members_next(const struct fsm_members *table, const
 	return table->workers && table->workers->count > 0 ? table->workers->rows : NULL;
 }
 
-bool fsm_server_lacks_broker(const struct fsm_members *table, const struct fsm_member *m)
+bool fsm_has_broker(const struct fsm_members *table)
 {
-	if (m->kind != FSM_KIND_SERVER || m->registration)
-		return false;
 	for (size_t i = 0; i < table->count; i++) {
-		if (table->rows[i].kind == FSM_KIND_BROKER)
+		if (table->rows[i].kind == FSM_KIND_BROKER || table->rows[i].registration)
 			return true;
 	}
 	return false;
+}
+
+bool fsm_server_lacks_broker(const struct fsm_members *table, const struct fsm_member *m)
+{
+	return m->kind == FSM_KIND_SERVER && !m->registration && fsm_has_broker(table);
 }
 
 size_t fsm_members_position(const struct fsm_members *table, const struct fsm_member *m)
@@ -355,8 +359,11 @@ static int read_rows(struct store_txn *txn, bool with_workers, struct members_ta
 			continue;
 		}
 		rc = read_row(txn, id, record, &t->arena, &m);
-		if (rc == 0)
-			*(m.kind == FSM_KIND_WORKER ? &workers[t->workers.count++] : &rows[t->shown.count++]) = m;
+		if (rc != 0)
+			break;
+		m.is_redis_agent = m.kind != FSM_KIND_WORKER && fsm_tags_name_redis(m.tags, &t->arena);
+		t->shown.has_redis_agents |= m.is_redis_agent;
+		*(m.kind == FSM_KIND_WORKER ? &workers[t->workers.count++] : &rows[t->shown.count++]) = m;
 	}
 	fsm_member_iter_close(&it);
 	t->shown.rows = rows;

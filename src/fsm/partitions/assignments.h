@@ -6,7 +6,6 @@
 #ifndef FSM_PARTITIONS_ASSIGNMENTS_H
 #define FSM_PARTITIONS_ASSIGNMENTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

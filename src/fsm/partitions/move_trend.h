@@ -7,7 +7,6 @@
 #ifndef FSM_PARTITIONS_MOVE_TREND_H
 #define FSM_PARTITIONS_MOVE_TREND_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct fsm_move_reading {

@@ -11,7 +11,7 @@ fsm_command_fn fsm_partition_assign, fsm_partition_place, fsm_partition_prune, f
 fsm_command_fn fsm_in_sync_change, fsm_replicas_change, fsm_move_target, fsm_move_complete, fsm_move_abort;
 fsm_command_fn fsm_move_set_if, fsm_move_complete_if, fsm_move_abort_if, fsm_partition_pin, fsm_early_handover;
 fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_leader_confirm, fsm_replica_resign, fsm_replicas_evict;
-fsm_command_fn fsm_move_cancel, fsm_move_cause;
+fsm_command_fn fsm_move_cancel, fsm_move_cause, fsm_rule_rates;
 
 /* ---- rows.c: one row of `assignments` with everything derived from it ---- */
 

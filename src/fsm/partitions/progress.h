@@ -7,7 +7,6 @@
 #ifndef FSM_PARTITIONS_PROGRESS_H
 #define FSM_PARTITIONS_PROGRESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

@@ -24,7 +24,7 @@ bool fsm_is_offline(struct store_txn *txn, const struct fsm_members *members, co
 	struct fsm_owner o;
 	if (t->stateless) {
 		const struct fsm_run run = fsm_get_run(txn, t->name, p);
-		return fsm_run_is_offline(&run);
+		return fsm_run_is_down(&run);
 	}
 	fsm_topic_owner(t, p, &o);
 	return o.owner.len ? fsm_leader_fault(txn, members, o.owner, t->name, p).cause != FSM_FAULT_NONE : o.leaderless;

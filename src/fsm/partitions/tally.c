@@ -1,12 +1,15 @@
 #include "fsm/partitions/tally.h"
 
+#include <string.h>
 #include <sys/param.h>
 
 #include "base/mem.h"
 #include "fsm/changes/changes.h"
+#include "fsm/fsm.h"
 #include "fsm/members/tags.h"
 #include "fsm/partitions/redundancy.h"
 #include "fsm/serving/serving.h"
+#include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 
@@ -24,7 +27,8 @@ struct tally_partition {
 
 struct tally_topic {
 	char name[TOPIC_NAME_MAX + 1];
-	uint64_t state_key;  /* It changes with everything that the conditions of these partitions depend on. */
+	uint64_t state_key; /* It changes with everything that the conditions of these partitions depend on. */
+	bool is_stateless;
 	bool has_had_worker; /* A topic that was scaled to zero before the period is no outage. */
 	uint32_t partition_count;
 	struct tally_partition *partitions;
@@ -122,9 +126,12 @@ static int examine(const struct update *u, const struct fsm_topic *t, const stru
 	struct fsm_owner o;
 	fsm_topic_owner(t, p, &o);
 	*f = (struct finding){ .since_ms = u->tally->time_ms };
+	if (t->stopped)
+		return 0;
 	f->is_in[TALLY_OFFLINE] =
 	    fsm_is_offline(s->txn, s->members, t, p) || (t->stateless && awaits_worker(s->txn, t, p, &o));
 	f->is_in[TALLY_DOWN] = note_absence(u, o.owner, f) || f->is_in[TALLY_OFFLINE];
+	f->is_in[TALLY_DOWN] |= t->stateless && fsm_topic_is_growing(s->txn, t->name);
 	f->is_in[TALLY_DRAINING] = is_draining(fsm_members_find_any(s->members, o.owner));
 	if (!t->replicated)
 		return 0;
@@ -181,7 +188,7 @@ static void drop_topic(struct tally *t, struct tally_topic *topic)
 static bool has_worker(const struct fsm_members *members, struct str topic)
 {
 	FSM_EACH_MEMBER (m, members) {
-		if (fsm_names_contain(m->topics, topic))
+		if (fsm_topics_match(m->topics, topic))
 			return true;
 	}
 	return false;
@@ -204,6 +211,7 @@ static int update_topic(struct update *u, struct tally_topic *topic, const struc
 	if (key == topic->state_key)
 		return 0;
 	topic->state_key = key;
+	topic->is_stateless = t->stateless;
 	topic->has_had_worker = topic->has_had_worker || (t->stateless && has_worker(u->state->members, t->name));
 	if (t->stateless && !topic->has_had_worker)
 		return 0;
@@ -245,6 +253,72 @@ static int update_topics(struct update *u)
 		drop_topic(u->tally, &old[i++]);
 	buf_fini(&known);
 	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* Returns the position of the first known topic whose name is not before `name`. */
+static size_t find_position(const struct tally_topic *topics, size_t count, struct str name)
+{
+	size_t low = 0;
+	while (low < count) {
+		const size_t middle = low + (count - low) / 2;
+		if (str_cmp(str_of(topics[middle].name), name) < 0)
+			low = middle + 1;
+		else
+			count = middle;
+	}
+	return low;
+}
+
+static int update_named_topic(struct update *u, struct str name)
+{
+	struct buf *known = &u->tally->topics;
+	struct tally_topic *topics = (void *)known->data;
+	const size_t count = known->len / sizeof(*topics);
+	const size_t at = find_position(topics, count, name);
+	const bool is_known = at < count && str_is(name, topics[at].name);
+	struct fsm_topic t;
+	const int rc = fsm_get_topic(u->state->txn, name, &t);
+	if (rc == ERR_NOTFOUND && is_known) {
+		drop_topic(u->tally, &topics[at]);
+		memmove(&topics[at], &topics[at + 1], (count - at - 1) * sizeof(*topics));
+		known->len -= sizeof(*topics);
+	}
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	if (!is_known) {
+		struct tally_topic created = { 0 };
+		memcpy(created.name, name.p, MIN(name.len, TOPIC_NAME_MAX));
+		buf_put(known, &created, sizeof(created));
+		topics = (void *)known->data;
+		memmove(&topics[at + 1], &topics[at], (count - at) * sizeof(*topics));
+		topics[at] = created;
+	}
+	return update_topic(u, &topics[at], &t);
+}
+
+/* Visits only the topics that the entries up to `index` have changed, and the stateless ones if their workers have.
+ * A walk over all topics for each entry would make a busy period cost its entries times the topics. */
+static int update_changed_topics(struct update *u, raft_index index)
+{
+	struct tally *tally = u->tally;
+	struct fsm_change_pos pos = { 0 };
+	struct fsm_change change;
+	int rc = fsm_changes_seek(u->state->changes, tally->index, &pos);
+	while (rc == 0 && (rc = fsm_changes_next(u->state->changes, &pos, &change)) == 0 && change.index <= index) {
+		if (change.domain == FSM_DOMAIN_TOPICS || change.domain == FSM_DOMAIN_ASSIGNMENTS)
+			rc = update_named_topic(u, (struct str){ change.key.p, strcspn(change.key.p, "/") });
+	}
+	fsm_changes_leave(&pos);
+	if (rc == ERR_TIMEOUT) /* It has read the last change. */
+		rc = 0;
+	struct tally_topic *topics = (void *)tally->topics.data;
+	const size_t count = u->workers_key == tally->workers_key ? 0 : tally->topics.len / sizeof(*topics);
+	for (size_t i = 0; rc == 0 && i < count; i++) {
+		struct fsm_topic t;
+		if (topics[i].is_stateless && (rc = fsm_get_topic(u->state->txn, str_of(topics[i].name), &t)) == 0)
+			rc = update_topic(u, &topics[i], &t);
+	}
+	return rc;
 }
 
 /* ---- Members ---- */
@@ -302,9 +376,18 @@ int tally_update(struct tally *t, const struct tally_state *state, uint64_t time
 	int rc = read_versions(state, &u.workers_key, &state_key);
 	if (rc || state_key == t->state_key)
 		return rc;
-	t->state_key = state_key;
+	raft_index index;
+	rc = fsm_get_index(state->txn, &index);
+	if (rc)
+		return rc;
 	read_brokers(&u);
-	rc = update_topics(&u);
+	const bool can_follow = state->changes && t->index > 0 && u.brokers_key == t->brokers_key;
+	if (!can_follow || update_changed_topics(&u, index) != 0)
+		rc = update_topics(&u);
+	t->state_key = state_key;
+	t->brokers_key = u.brokers_key;
+	t->workers_key = u.workers_key;
+	t->index = index;
 	for (enum tally_condition c = 0; c < TALLY_COUNT; c++)
 		t->most[c] = MAX(t->most[c], t->partitions[c]);
 	arena_fini(&u.arena);

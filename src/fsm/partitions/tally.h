@@ -31,6 +31,7 @@ struct tally_absence {
 
 struct tally_state {
 	struct store_txn *txn;
+	struct fsm *changes; /* Optional: the state machine of `txn`, if it keeps its list of changes. */
 	const struct fsm_members *members;
 	struct str site_tag;
 	const struct tally_absence *absences;
@@ -49,7 +50,9 @@ struct tally {
 	uint64_t time_ms;
 
 	struct buf topics; /* struct tally_topic, by name */
-	uint64_t state_key;
+	/* The state at the last update. */
+	uint64_t state_key, brokers_key, workers_key;
+	raft_index index;
 };
 
 void tally_fini(struct tally *t);

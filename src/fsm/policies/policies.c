@@ -241,16 +241,6 @@ int fsm_policy_push_4(struct apply *a, const void *command)
 	return rc;
 }
 
-int fsm_policy_push(struct apply *a, const void *command)
-{
-	const struct cmd_policy_push *c = command;
-	for (size_t i = 0; i < c->kinds.count; i++) {
-		if (str_is(c->kinds.items[i].key, policy_kind_name(POLICY_LAYOUT)))
-			return FSM_INVALID;
-	}
-	return fsm_policy_push_4(a, command);
-}
-
 int fsm_policy_return_4(struct apply *a, const void *command)
 {
 	const struct cmd_policy_return *c = command;
@@ -278,12 +268,6 @@ int fsm_policy_return_4(struct apply *a, const void *command)
 	v.settings = c->settings;
 	v.replaced_settings = c->replaced_settings;
 	return store_version(a, kind, &v);
-}
-
-int fsm_policy_return(struct apply *a, const void *command)
-{
-	const struct cmd_policy_return *c = command;
-	return str_is(c->kind, policy_kind_name(POLICY_LAYOUT)) ? FSM_INVALID : fsm_policy_return_4(a, command);
 }
 
 /* ---- 88 ---- */

@@ -7,7 +7,6 @@
 #ifndef FSM_POLICIES_POLICIES_H
 #define FSM_POLICIES_POLICIES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/arena.h"

@@ -9,7 +9,6 @@
 #ifndef FSM_PROTOCOL_BEST_LOG_H
 #define FSM_PROTOCOL_BEST_LOG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct fsm_log_end {

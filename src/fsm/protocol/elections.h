@@ -51,7 +51,6 @@ enum fsm_wait_for {
 void fsm_choose_best_replicas(const struct fsm_members *members, struct fsm_replicas *set, uint32_t live,
                               enum fsm_wait_for wait);
 
-/* Add the election to an entry. `legacy` uses the entry type of 0.1.0, for a cluster that is still being upgraded. */
-void fsm_add_election(struct entry_builder *b, const struct cmd_leader_elect *c, uint64_t epoch, bool legacy);
+void fsm_add_election(struct entry_builder *b, const struct cmd_leader_elect *c);
 
 #endif /* FSM_PROTOCOL_ELECTIONS_H */

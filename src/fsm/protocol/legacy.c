@@ -1,7 +1,7 @@
-/* The rules that only older brokers, formats and entry types need. */
+/* The rules for brokers that lack a feature, for older formats, and for the unconditional entry types. */
 #include "fsm/protocol/partition_internal.h"
 
-/* ---- The entry types of release 0.1.0, which knew no eligible replicas ---- */
+/* ---- Types 82 and 83, which know no eligible replicas. Old logs have them, and the test kit builds with them. ---- */
 
 int legacy_elect(const struct transition *t)
 {
@@ -41,7 +41,7 @@ int legacy_report(const struct transition *t)
 	return 0;
 }
 
-/* ---- Older brokers ---- */
+/* ---- Brokers that lack a feature ---- */
 
 /* Logs can be compared only if every broker reports its log end. Otherwise the last complete replica stays the best
  * choice, even if it may have lost records. So does the only replica. */

@@ -1,5 +1,7 @@
-/* The Raft leader plans the raise with entry types that every server with a record of deletions can apply. */
 #include "fsm/recovery/floor.h"
+
+#include <inttypes.h>
+#include <stdio.h>
 
 #include "fsm/topics/topics.h"
 
@@ -68,10 +70,12 @@ void floor_add_commands(const struct floor_plan *plan, struct entry_builder *com
 	if (now->replicas != old->replicas)
 		entry_builder_add(commands, CMD_RECOVERY_REPLICAS,
 		                  &(struct cmd_topic_replicas){ name, id, .replicas = { now->replicas, .set = true } });
-	if (topic_min_in_sync(now) != topic_min_in_sync(old))
-		entry_builder_add(
-		    commands, CMD_TOPIC_DURABILITY,
-		    &(struct cmd_topic_durability){ name, id, now->min_in_sync, now->write_without_lease });
+	if (topic_min_in_sync(now) != topic_min_in_sync(old)) {
+		char text[24];
+		snprintf(text, sizeof(text), "%" PRId64, topic_min_in_sync(now));
+		const struct str_pair option = { STR_LIT("min_in_sync"), str_of(text) };
+		entry_builder_add(commands, CMD_TOPIC_OPTIONS, &(struct cmd_topic_options){ name, id, { &option, 1 } });
+	}
 	if (now->min_in_sync_wanted != old->min_in_sync_wanted)
 		entry_builder_add(commands, CMD_MIN_IN_SYNC_WANTED,
 		                  &(struct cmd_min_in_sync_wanted){ name, id, .min_in_sync = now->min_in_sync_wanted });

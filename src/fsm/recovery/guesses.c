@@ -23,6 +23,11 @@ int guesses_note(struct apply *a, struct str topic, struct str id, uint32_t repl
 	               (struct str){ mark, sizeof(mark) }, 0);
 }
 
+uint32_t guesses_min_in_sync(struct store_txn *txn, uint32_t replicas)
+{
+	return fsm_get_format(txn) < FSM_FORMAT_9 ? 1 : (uint32_t)topic_default_min_in_sync(replicas);
+}
+
 /* Counts the logs that end in the newest epoch of the first row's partition, or returns 0 if all are empty. */
 static uint32_t count_current_logs(const struct inventory_row *rows, size_t count)
 {
@@ -78,7 +83,7 @@ int guesses_load(struct store_txn *txn, struct arena *arena, const struct fsm_to
 	if (rc || id.len > INCARNATION_LEN)
 		return rc;
 	out->replicas = (uint32_t)extra.replicas;
-	out->min_in_sync = (uint32_t)topic_min_in_sync(&extra);
+	out->min_in_sync = (uint32_t)(extra.min_in_sync_wanted ? extra.min_in_sync_wanted : topic_min_in_sync(&extra));
 	out->labels = extra.labels;
 	out->reported_replicas = find_reported_replicas(rows, count, extra.replicas);
 	rc = store_get(txn, STORE_X_RECOVERY, recovery_topic_key(key, MARK_GUESSED, topic->name, id), &mark);

@@ -32,4 +32,7 @@ struct inventory_row;
 MUST_CHECK int guesses_load(struct store_txn *txn, struct arena *arena, const struct fsm_topic *topic,
                             const struct inventory_row *rows, size_t count, struct topic_guesses *out);
 
+/* The minimum of a topic that an adoption creates from the brokers' logs alone. */
+uint32_t guesses_min_in_sync(struct store_txn *txn, uint32_t replicas);
+
 #endif /* FSM_RECOVERY_GUESSES_H */

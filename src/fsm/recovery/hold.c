@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "base/slab.h"
 #include "fsm/members/members_internal.h"
-#include "fsm/recovery/legacy.h"
+#include "fsm/retired/holds.h"
 #include "fsm/workers/workers_internal.h"
 
 #define KEY_HOLD STR_LIT("hold")
@@ -101,6 +101,20 @@ bool fsm_is_predecessor(struct store_txn *txn, struct str cluster_id)
 {
 	struct str value;
 	return recovery_get_mark(txn, PREDECESSOR, cluster_id, &value) == 0;
+}
+
+size_t fsm_list_predecessors(struct store_txn *txn, uint64_t *out, size_t cap)
+{
+	uint8_t bytes[STORE_KEY_MAX];
+	const struct str prefix = key_pair(bytes, PREDECESSOR, empty);
+	struct str key = prefix;
+	size_t count = 0;
+	while (count < cap && store_find(txn, STORE_X_RECOVERY, key, true, &key, NULL) == 0 &&
+	       str_starts(key, prefix)) {
+		if (hex64_parse((struct str){ key.p + prefix.len, key.len - prefix.len }, &out[count]))
+			count++;
+	}
+	return count;
 }
 
 bool fsm_recovery_is_precaution(struct store_txn *txn)
@@ -290,8 +304,9 @@ static int end_sessions(struct apply *a)
 
 static int clear_marks(struct apply *a)
 {
-	const struct str kinds[] = { MARK_REPORTED, MARK_AHEAD, MARK_AGAIN, MARK_OUTDATED, MARK_REHELD,     DELETED,
-		                     MARK_REPLACED, EVIDENCE,   ALL,        MARK_GUESSED,  MARK_PROVISIONAL };
+	const struct str kinds[] = { MARK_REPORTED, MARK_AHEAD,   MARK_AGAIN,       MARK_OUTDATED,
+		                     MARK_REHELD,   DELETED,      MARK_REPLACED,    EVIDENCE,
+		                     ALL,           MARK_GUESSED, MARK_PROVISIONAL, MARK_UNPROVEN };
 	int rc = recovery_delete_prefix(a, STORE_X_RESUMED, empty);
 	for (size_t i = 0; rc == 0 && i < ARRAY_LEN(kinds); i++)
 		rc = recovery_delete_prefix(a, STORE_X_RECOVERY, kinds[i]);
@@ -349,7 +364,7 @@ int fsm_recovery_begin(struct apply *a, const void *command)
 	put_le64(row, a->index);
 	rc = fsm_put(a, STORE_X_RECOVERY, KEY_HOLD, (struct str){ row, sizeof(row) }, 0);
 	if (rc == 0 && c->restored)
-		return distrust_state(a, hold.rolled_back);
+		return distrust_state(a, hold.rolled_back || fsm_has_unproven_reports(a->txn));
 	return rc || is_legacy ? rc : inventory_on_hold(a);
 }
 
@@ -428,12 +443,10 @@ int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, ui
 	if (predecessor)
 		hex64(hex, predecessor);
 	entry_builder_init(&b);
-	/* The new cluster has one server, which would migrate at once. Starting here gives the hold the newest rules.
-	 */
-	for (enum fsm_format format = FSM_FORMAT_3; format <= FSM_FORMAT_NEWEST; format++)
-		if (f->max_entry_type >= fsm_formats[format].last_type)
-			entry_builder_add(&b, (enum command_type)fsm_formats[format].migrate_type,
-			                  &(struct cmd_migrate){ 1 });
+	/* The new cluster's one server would migrate at once. Starting here gives the hold the newest rules. */
+	const uint32_t migration = fsm_formats[fsm_format_of_type(f->max_entry_type)].migrate_type;
+	if (migration != 0)
+		entry_builder_add(&b, (enum command_type)migration, &(struct cmd_migrate){ 1 });
 	entry_builder_add(&b, CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ true, str_of(hex) });
 	int rc = entry_builder_finish(&b, &(struct entry_header){ .actor = empty, .origin = empty }, &bytes, e);
 	entry_builder_fini(&b);

@@ -4,7 +4,7 @@
 
 #include "fsm/members/members_internal.h"
 #include "fsm/partitions/partitions_internal.h"
-#include "fsm/recovery/legacy.h"
+#include "fsm/retired/holds.h"
 #include "fsm/serving/serving_internal.h"
 
 #define ROW_HEADER 25

@@ -7,6 +7,7 @@
 
 #include "base/fault.h"
 #include "fsm/partitions/partitions_internal.h"
+#include "fsm/recovery/guesses.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/recovery/retained.h"
 #include "fsm/serving/serving_internal.h"
@@ -215,7 +216,8 @@ static int insert_topic(struct apply *a, const struct topic *topic, const struct
 	return rc ? rc : topic_extra_end(a, &state, options);
 }
 
-/* The real retention is unknown, so the topic keeps its records forever. */
+/* The real retention is unknown, so the topic keeps its records forever. Its minimum waits until enough replicas are
+ * in sync, because some of the reported logs may have to be copied again. */
 static int create_topic(struct apply *a, const struct cmd_recovery_topic *c)
 {
 	const struct topic topic = {
@@ -227,7 +229,14 @@ static int create_topic(struct apply *a, const struct cmd_recovery_topic *c)
 		.max_acked_ahead_per_partition = TOPIC_DEFAULT_MAX_ACKED_AHEAD,
 		.created_at = (int64_t)(a->time_ms / 1000),
 	};
-	const int rc = insert_topic(a, &topic, &(struct topic_extra){ .replicas = c->replicas });
+	const struct cmd_min_in_sync_wanted wanted = {
+		.topic = c->topic,
+		.expect_id = c->id,
+		.min_in_sync = guesses_min_in_sync(a->txn, c->replicas),
+	};
+	int rc = insert_topic(a, &topic, &(struct topic_extra){ .replicas = c->replicas });
+	if (rc == 0 && wanted.min_in_sync > 1)
+		rc = fsm_min_in_sync_wanted(a, &wanted);
 	return rc ? rc : guesses_note(a, c->topic, c->id, c->replicas, true);
 }
 

@@ -157,7 +157,7 @@ static int visit_guesses(struct walk *w, const struct incarnation *t)
 		.topic = t->name,
 		.partitions = t->adopt.partitions,
 		.replicas = t->adopt.replicas,
-		.min_in_sync = 1,
+		.min_in_sync = t->retained ? 1 : guesses_min_in_sync(w->txn, t->adopt.replicas),
 		.is_created = true,
 		.guessed_replicas = t->retained ? 0 : t->adopt.replicas,
 	};

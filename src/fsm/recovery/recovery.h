@@ -38,7 +38,7 @@ struct fsm_recovery {
 	bool keeps_all;    /* false: only topic ids that this cluster never issued are held, as after a load */
 	bool rolled_back;  /* a broker has acted on an index that the log had not reached */
 	bool forked;       /* the restored state had been rolled back */
-	bool is_legacy;    /* the hold began before format 5; see legacy.h */
+	bool is_legacy;    /* the hold began before format 5; see retired/holds.h */
 	uint64_t evidence; /* registrations, reports and marks; more of them void a planned finish */
 	uint64_t held;     /* partitions */
 };
@@ -50,8 +50,15 @@ raft_index fsm_index_of_version(struct store_txn *txn, uint64_t version);
 /* When the store fails, these predicates return the value that keeps the data. */
 bool fsm_partition_is_held(struct store_txn *txn, struct str topic, uint32_t partition);
 bool fsm_is_predecessor(struct store_txn *txn, struct str cluster_id);
+/* Stores the ids of up to `cap` predecessors in ascending order, and returns how many. */
+size_t fsm_list_predecessors(struct store_txn *txn, uint64_t *out, size_t cap);
 bool fsm_is_rolled_back(struct store_txn *txn);
+/* Has the member reported a rollback, proven or not? */
 bool fsm_member_is_ahead(struct store_txn *txn, struct str member);
+/* Would its report stop the cluster? Otherwise the report is unproven, and stops only that member. */
+bool fsm_member_can_prove_rollback(struct store_txn *txn, struct str member);
+bool fsm_member_has_unproven_report(struct store_txn *txn, struct str member);
+bool fsm_has_unproven_reports(struct store_txn *txn);
 /* Is the topic known to be deleted? An absent id (p NULL) matches any that was deleted during the hold. */
 bool fsm_topic_was_deleted(struct store_txn *txn, struct str topic, struct str id);
 /* Did an adoption give the topic another id in place of this one? An absent id matches any. */
@@ -83,6 +90,7 @@ bool fsm_hold_keeps_topic(struct store_txn *txn, const struct fsm_recovery *hold
 struct fsm_witness {
 	struct str member, user;
 	uint64_t seen_index, log_index; /* what it had seen, and where the log ended then */
+	bool is_unproven;               /* These come last. */
 };
 /* Replaces `*w` with the next witness, borrowed from the transaction. Start with a zeroed one. ERR_NOTFOUND: the end.
  */

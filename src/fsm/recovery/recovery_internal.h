@@ -33,6 +33,7 @@
 
 #define MARK_REPORTED STR_LIT("reported")
 #define MARK_AHEAD STR_LIT("ahead")
+#define MARK_UNPROVEN STR_LIT("unproven")
 #define MARK_AGAIN STR_LIT("again")
 #define MARK_OUTDATED STR_LIT("outdated")
 #define MARK_GUESSED STR_LIT("guessed")

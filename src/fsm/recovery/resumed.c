@@ -3,7 +3,7 @@
  *   x_resumed   topic \0 u16be ->  0 u64 index of the last rehold   8 u64 first epoch   16 u64 epoch   24 u64 leo
  *                                  32 u8 flags   33 u8 length of the member   34 the member, then the epochs */
 #include "base/fault.h"
-#include "fsm/recovery/legacy.h"
+#include "fsm/retired/holds.h"
 
 #define ROW_HEADER 34
 #define ROW_REPLICATED 1u

@@ -3,8 +3,8 @@
 #include "base/fault.h"
 #include "fsm/members/members_internal.h"
 #include "fsm/partitions/partitions_internal.h"
-#include "fsm/recovery/legacy.h"
 #include "fsm/recovery/reconcile.h"
+#include "fsm/retired/holds.h"
 #include "fsm/workers/workers.h"
 
 /* ---- one partition ---- */

@@ -6,8 +6,6 @@
 #ifndef FSM_REMOTES_REMOTES_H
 #define FSM_REMOTES_REMOTES_H
 
-#include <stdbool.h>
-
 #include "base/arena.h"
 #include "base/bytes.h"
 #include "base/err.h"

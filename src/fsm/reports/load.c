@@ -5,13 +5,10 @@
 
 #include "fsm/changes/changes.h"
 
-#define WINDOW 40       /* reports that the mean covers */
-#define NOISE_WINDOW 8  /* the same for the noise */
-#define JUMP_NOISE 4    /* A jump differs from the mean by this many times the noise, */
-#define JUMP_MEAN 0.25  /* and by this fraction of the mean. */
-#define STEP_JUMPS 3    /* jumps in a row and in one direction that restart the mean */
-#define LATE_S 120      /* A report may have been measured this long before it arrives. */
-#define KEEP_MINUTES 15 /* Brokers keep departed data for 10 minutes, and then need a confirmation and a report. */
+#define PLAIN_REPORTS 40 /* that the mean covers if the rebalance policy names no period */
+#define NOISE_REPORTS 8  /* that the noise covers */
+#define LATE_S 120       /* A report may have been measured this long before it arrives. */
+#define KEEP_MINUTES 15  /* Brokers keep departed data for 10 minutes, and then need a confirmation and a report. */
 
 /* Two minutes of warm-up, and the report that covers their end. */
 #define WARM_UP_MS 150000
@@ -36,24 +33,13 @@ static bool is_size(const struct fsm_stat *s)
 	return str_is(name, "bytes") || str_is(name, "capacity");
 }
 
-/* A long mean removes noise but follows a real change slowly, so a lasting step restarts it. A step does not count as
- * noise; a spike does, when it ends. */
-static void smooth(struct fsm_stat *s, const struct fsm_stat *last)
+/* A report counts by the time that it covers. A young mean is that of all its reports, or the first would dominate. */
+static void smooth(struct fsm_stat *s, const struct fsm_stat *last, int64_t since_last_ms, double average_s)
 {
-	const double error = s->value - last->mean;
-	const bool is_jump = fabs(error) > JUMP_NOISE * last->noise && fabs(error) > JUMP_MEAN * last->mean;
-	const int direction = !is_jump ? 0 : error > 0 ? 1 : -1;
-	s->noise = last->noise;
-	if (!is_jump || direction * last->jumps < 0)
-		s->noise += (float)((fabs(s->value - last->value) - last->noise) / NOISE_WINDOW);
-	s->jumps = (int8_t)(direction * last->jumps > 0 ? last->jumps + direction : direction);
-	s->samples = (uint8_t)(last->samples + (last->samples < WINDOW - 1));
-	s->mean = last->mean + error / (s->samples + 1);
-	if (s->jumps * direction == STEP_JUMPS) {
-		s->mean = (s->value + last->value) / 2;
-		s->samples = 1;
-		s->jumps = 0;
-	}
+	const double steady_weight = average_s > 0 ? (double)since_last_ms / 1000 / average_s : 1.0 / PLAIN_REPORTS;
+	s->noise = last->noise + (float)((fabs(s->value - last->value) - last->noise) / NOISE_REPORTS);
+	s->samples = (uint8_t)(last->samples + (last->samples < UINT8_MAX));
+	s->mean = last->mean + (s->value - last->mean) * fmin(1, fmax(steady_weight, 1.0 / (s->samples + 1)));
 }
 
 /* ---- warm-up ---- */
@@ -214,7 +200,7 @@ enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_k
 		if (s->warm_up_ms > 0)
 			keep_mean(stat, before);
 		else
-			smooth(stat, before);
+			smooth(stat, before, last.age_ms, fsm_reports_get_average_s(r));
 	}
 	const struct fsm_stat *bytes = fsm_stats_find(s, STR_LIT("bytes"));
 	const struct fsm_stat *capacity = fsm_stats_find(s, STR_LIT("capacity"));
@@ -307,7 +293,7 @@ void fsm_load_set_disk(struct fsm_reports *r, struct str member, const struct fs
 void fsm_load_set_mean(struct fsm_stat *s, double mean)
 {
 	s->mean = mean;
-	s->samples = WINDOW - 1;
+	s->samples = UINT8_MAX;
 }
 
 struct fsm_disk fsm_load_disk(struct fsm_reports *r, struct str member, int64_t now_s)

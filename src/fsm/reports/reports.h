@@ -31,6 +31,7 @@ enum fsm_report_kind {
 	FSM_REPORT_CHURN,        /* how often the rebalance has changed a partition lately */
 	FSM_REPORT_CHURN_ALARM,  /* one for the cluster: struct fsm_churn_alarm */
 	FSM_REPORT_KEPT_OUT,     /* struct fsm_kept_out */
+	FSM_REPORT_ROUND,        /* struct view_round, of the brokers or of a stateless topic */
 	/* Only the test kit stores these, since its clusters have neither brokers nor a past. */
 	FSM_REPORT_MEMBER_HISTORY,
 	FSM_REPORT_PARTITION_HISTORY,
@@ -60,8 +61,8 @@ struct fsm_reports *fsm_reports_copy(struct fsm_reports *from); /* accepts NULL;
 void fsm_reports_free(struct fsm_reports *r);
 void fsm_reports_forget(struct fsm_reports *r); /* Drop what a new leader would not have. */
 
-/* Replace a value; `len` 0 deletes it. Times are monotonic. False: the table is full. Member statistics are always
- * stored, so that a full table cannot hide a full disk. */
+/* Replace a value; `len` 0 deletes it. Times are monotonic. False: the table is full. Member statistics and rounds
+ * are always stored, so that a full table can neither hide a full disk nor lift the limit on moves. */
 bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms);
 typedef void fsm_report_update_fn(void *value, const void *arg);
 /* Change a value in place, under the table's lock. A missing one starts as `len` zero bytes, or stays
@@ -76,9 +77,13 @@ int64_t fsm_reports_get(struct fsm_reports *r, struct fsm_report_key key, void *
 uint64_t fsm_reports_topic_version(struct fsm_reports *r, uint64_t topic_key);
 /* How many times a partition without statistics has got some. `r` may be NULL. */
 uint64_t fsm_reports_count_first(struct fsm_reports *r);
-/* Returns a number that changes whenever any value does. Expiry need not change it. `r` may be NULL. */
+/* Returns a number that changes whenever any value but a round does. Expiry need not change it. `r` may be NULL.
+ */
 uint64_t fsm_reports_count_changes(struct fsm_reports *r);
 bool fsm_reports_ever_had_load(struct fsm_reports *r); /* of any partition; `r` may be NULL */
+/* The period that the means cover. The rebalance policy chooses it, and it is 0 until then. */
+void fsm_reports_set_average_s(struct fsm_reports *r, double seconds);
+double fsm_reports_get_average_s(struct fsm_reports *r);
 
 /* ---- move progress ---- */
 
@@ -107,7 +112,6 @@ struct fsm_stats {
 		double mean;     /* smoothed; see load.h */
 		float noise;     /* the usual difference between two reports */
 		uint8_t samples; /* earlier reports in the mean */
-		int8_t jumps;    /* reports in a row that were far above the mean; negative: far below */
 		uint8_t name_len;
 		char name[FSM_STAT_NAME_MAX];
 	} items[FSM_STATS_MAX];

@@ -6,6 +6,7 @@
 #include "fsm/serving/withheld.h"
 #include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
+#include "fsm/workers/workers.h"
 
 const char *const fsm_fault_names[FSM_FAULT_COUNT] = {
 	[FSM_FAULT_NONE] = "",
@@ -80,12 +81,17 @@ struct fsm_fault fsm_replica_fault(struct store_txn *txn, const struct fsm_membe
 static struct fsm_fault shard_fault(struct store_txn *txn, struct str topic, uint32_t partition)
 {
 	const struct fsm_run run = fsm_get_run(txn, topic, partition);
+	struct fsm_shard_fault last;
 	if (run.state == SHARD_FAILED)
 		return fault_of(FSM_FAULT_FAILED, run.error.len ? run.error : STR_LIT("the worker reported a failure"));
 	if (run.is_stalled)
 		return fault_of(FSM_FAULT_NOT_STARTED, STR_LIT("the shard has not started within move_stall_s"));
+	if (run.is_retry && fsm_get_shard_fault(txn, topic, partition, 0, &last))
+		return fault_of(FSM_FAULT_NOT_STARTED, last.reason);
 	if (fsm_topic_is_growing(txn, topic) && !SIM_FAULT("growth-keeps-routes"))
 		return fault_of(FSM_FAULT_STARTING, STR_LIT("the topic has grown, and its old shards must stop first"));
+	if (run.is_warming)
+		return fault_of(FSM_FAULT_STARTING, STR_LIT("the shard is warming up"));
 	return run.state == SHARD_STARTING ? fault_of(FSM_FAULT_STARTING, STR_LIT("the shard is starting")) : no_fault;
 }
 

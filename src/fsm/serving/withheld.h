@@ -38,9 +38,8 @@ void fsm_measure_set_active(struct fsm_observed *o, enum measure_kind kind, bool
 /* An operator has repaired the member, which ends every measure except a delay. False if none was active. */
 bool fsm_measures_pardon(struct fsm_observed *o);
 
-/* Adds the command that stores the edited state, in the oldest entry type that can carry it. So the caller must set no
- * field of format 6 before the cluster has that format. `legacy` stores only what the formats before 5 have. */
-void fsm_add_withhold(struct entry_builder *b, struct str id, const struct fsm_observed *o, bool legacy);
+/* Adds the command that stores the edited state. */
+void fsm_add_withhold(struct entry_builder *b, struct str id, const struct fsm_observed *o);
 /* Writes the field "withheld" of an open JSON object, if anything is withheld. */
 void fsm_write_withheld(struct json_writer *w, const struct fsm_observed *o);
 

@@ -2,7 +2,8 @@
  *
  *    0 u8  version 3        1 u8 replicated 2 u16 names        4 u32 schema version
  *    8 u64 last change of assignments      16 u64 of the schema
- *   24 u32 slots           28 u32 bytes of names               32 u32 bytes of tail   36 u32 stateless
+ *   24 u32 slots           28 u32 bytes of names               32 u32 bytes of tail   36 u8 stateless
+ *   37 u8  stopped         38 u16 zero
  *   40 slots, 24 each:     u16 owner, u16 target, u32 flags, u64 version, u64 move id
  *                          (a name: 0 = none, else 1 + its position among the names)
  *         with replicas:   u32 epoch, u8 flags, u8 states, u16 epoch's high bits, u64 version, four u16 replicas
@@ -116,6 +117,7 @@ bool packed_decode(struct str bytes, struct arena *a, struct packed *out)
 	const uint8_t *b = (const uint8_t *)bytes.p;
 	out->replicated = b[1] != 0;
 	out->stateless = b[36] != 0;
+	out->stopped = b[37] != 0;
 	out->schema_version = get_le32(b + 4);
 	out->changed = read_versions(b);
 	out->count = l.slots;
@@ -240,6 +242,7 @@ void packed_encode(const struct packed *p, struct buf *out)
 	put_le32(b + 28, (uint32_t)names.len);
 	put_le32(b + 32, (uint32_t)p->tail.len);
 	put_le32(b + 36, p->stateless);
+	b[37] = p->stopped;
 	put_names(&names, out);
 	buf_put(out, p->tail.p, p->tail.len);
 	mem_free(names.list);
@@ -307,7 +310,7 @@ void packed_expand_replicas(const struct slot_replicas *from, struct fsm_replica
 uint32_t packed_unplaced(const struct packed *p)
 {
 	uint32_t n = 0;
-	for (uint32_t i = 0; i < p->count; i++)
+	for (uint32_t i = 0; i < p->count && !p->stopped; i++)
 		n += p->slots[i].owner.len == 0 && !p->slots[i].leaderless;
 	return n;
 }
@@ -347,6 +350,7 @@ bool packed_read_topic(struct str bytes, struct fsm_topic *out)
 	out->stateless = b[36] != 0;
 	out->schema_version = get_le32(b + 4);
 	out->changed = read_versions(b);
+	out->stopped = b[37] != 0;
 	out->partition_count = l.slots;
 	out->tail = (struct str){ (const char *)l.tail, l.tail_len };
 	return true;

@@ -5,6 +5,7 @@
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving.h"
 #include "fsm/topics/topics_internal.h"
+#include "fsm/workers/workers_internal.h"
 #include "model/topic_options.h"
 
 /* What is there becomes the first copy; or the leader's copy becomes the only one. */
@@ -110,8 +111,7 @@ static int change_options(struct apply *a, struct topic_state *t, const struct t
 	return rc ? rc : topic_extra_end(a, t, now);
 }
 
-/* Only a topic that cannot have any data yet may become stateless. */
-static bool may_become_stateless(struct apply *a, const struct topic_state *t, const struct topic_extra *x)
+bool topic_may_become_stateless(struct apply *a, const struct topic_state *t, const struct topic_extra *x)
 {
 	return x->replicas <= 1 && !topic_is_child(&t->rec) && !topic_is_parent(&t->rec) &&
 	       packed_unplaced(&t->packed) >= t->packed.count && !fsm_partition_is_held(a->txn, t->rec.name, 0);
@@ -148,12 +148,17 @@ int fsm_topic_options(struct apply *a, const void *command)
 		if (rc)
 			return rc;
 	}
-	if (now.stateless != old.stateless && (old.stateless || !may_become_stateless(a, &t, &old)))
+	if (now.stateless != old.stateless && (old.stateless || !topic_may_become_stateless(a, &t, &old)))
 		return FSM_INVALID;
-	return change_options(a, &t, &old, &now, false);
+	if (now.stopped && !now.stateless)
+		return FSM_INVALID;
+	rc = change_options(a, &t, &old, &now, false);
+	if (rc || is_judging(a) || now.stopped == old.stopped)
+		return rc;
+	return now.stopped ? stops_on_stop(a, c->topic) : stops_on_start(a, c->topic);
 }
 
-/* ---- the entry types of single options, for older formats and for recovery ---- */
+/* ---- the replication alone, for recovery and for old logs ---- */
 
 static int change_replication(struct apply *a, const struct cmd_topic_replicas *c, bool is_recovery)
 {
@@ -191,35 +196,4 @@ int fsm_recovery_replicas(struct apply *a, const void *command)
 	if (rc || is_judging(a))
 		return rc;
 	return guesses_note(a, c->topic, c->expect_id, (uint32_t)c->replicas.value, false);
-}
-
-int fsm_topic_durability(struct apply *a, const void *command)
-{
-	const struct cmd_topic_durability *c = command;
-	struct topic_extra extra;
-	struct topic_state t;
-	int rc = topic_extra_begin(a, c->topic, c->expect_id, &t, &extra);
-	if (rc)
-		return rc;
-	if (topic_is_stub(&t.rec))
-		return FSM_STUB_IMMUTABLE;
-	if (c->min_in_sync < 1 || c->min_in_sync > FSM_REPLICAS_MAX)
-		return FSM_INVALID;
-	extra.min_in_sync = c->min_in_sync > 1 ? c->min_in_sync : 0;
-	extra.write_without_lease = c->write_without_lease;
-	return is_judging(a) ? 0 : topic_extra_end(a, &t, &extra);
-}
-
-int fsm_topic_stateless(struct apply *a, const void *command)
-{
-	const struct cmd_topic_stateless *c = command;
-	struct topic_extra extra;
-	struct topic_state t;
-	const int rc = topic_extra_begin(a, c->topic, c->expect_id, &t, &extra);
-	if (rc)
-		return rc;
-	if (!may_become_stateless(a, &t, &extra))
-		return FSM_INVALID;
-	extra.stateless = true;
-	return is_judging(a) ? 0 : topic_extra_end(a, &t, &extra);
 }

@@ -60,6 +60,7 @@ static int refresh_tail(struct apply *a, struct topic_state *t)
 	fsm_put_topic_tail(&t->rec, &extra, tail);
 	t->packed.replicated = extra.replicas > 1;
 	t->packed.stateless = extra.stateless;
+	t->packed.stopped = extra.stopped;
 	t->packed.tail = (struct str){ arena_dup(a->arena, tail->data, tail->len), tail->len };
 	return 0;
 }

@@ -8,7 +8,6 @@
 #ifndef FSM_TOPICS_TOPICS_H
 #define FSM_TOPICS_TOPICS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/arena.h"
@@ -50,6 +49,7 @@ struct fsm_topic {
 	uint32_t partition_count; /* partitions 0..n-1 */
 	bool replicated;          /* its partitions have copies (fsm_get_replicas) */
 	bool stateless;           /* its partitions are the shards of workers */
+	bool stopped;             /* see fsm/workers/stops.h */
 	struct str packed;        /* the whole x_topic value; for fsm_topic_owner */
 };
 

@@ -32,7 +32,7 @@ struct slot {
 };
 
 struct packed {
-	bool replicated, stateless;
+	bool replicated, stateless, stopped;
 	struct fsm_topic_versions changed;
 	uint32_t schema_version;
 	uint32_t count;
@@ -54,7 +54,8 @@ static inline bool slot_is_unplaced(const struct slot *s)
 {
 	return s->owner.len == 0 && !s->leaderless;
 }
-uint32_t packed_unplaced(const struct packed *p); /* how many slots have neither owner nor copies */
+/* How many slots wait for an owner: those that have neither owner nor copies, unless the topic is stopped. */
+uint32_t packed_unplaced(const struct packed *p);
 /* What a reader wants of it; name and record are the caller's to fill. */
 MUST_CHECK bool packed_read_topic(struct str bytes, struct fsm_topic *out);
 
@@ -131,5 +132,8 @@ MUST_CHECK int schema_cluster_bytes(struct apply *a, uint64_t *out);
 /* ---- minimum.c ---- */
 
 MUST_CHECK int minimum_forget(struct apply *a, struct str topic);
+
+/* Only a topic that cannot have any data yet may become stateless. */
+bool topic_may_become_stateless(struct apply *a, const struct topic_state *t, const struct topic_extra *x);
 
 #endif /* FSM_TOPICS_TOPICS_INTERNAL_H */

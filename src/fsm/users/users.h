@@ -6,8 +6,6 @@
 #ifndef FSM_USERS_USERS_H
 #define FSM_USERS_USERS_H
 
-#include <stdbool.h>
-
 #include "base/bytes.h"
 #include "base/err.h"
 #include "model/tokens.h"

@@ -12,7 +12,7 @@ int described_worker_register(struct apply *a, const struct cmd_worker_register 
 		return FSM_INVALID;
 	const bool is_registered = fsm_is_worker(a->txn, c->id);
 	fsm_note(a, FSM_DOMAIN_MEMBERS, c->id, FSM_OP_PUT);
-	int rc = worker_store_topics(a, c);
+	int rc = worker_store_topics(a, c->id, c->topics);
 	if (rc || is_registered)
 		return rc;
 	rc = member_row_load(a, c->id, &row);

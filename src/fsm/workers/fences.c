@@ -1,6 +1,7 @@
 /* Keep shards without an owner while workers that the state has forgotten may still hold their leases.
  *
  *   x_state   "fence" \0 topic, or nothing for all topics -> u64 index, u64 lease ms */
+#include "fsm/workers/endings.h"
 #include "fsm/workers/workers_internal.h"
 
 #define KIND STR_LIT("fence")
@@ -35,7 +36,8 @@ static int next_fence(struct store_txn *txn, struct str *key, struct fsm_lease *
 bool fsm_is_fenced(struct store_txn *txn, struct str topic)
 {
 	struct fsm_lease unused;
-	return get_fence(txn, STR_LIT(""), &unused) != ERR_NOTFOUND || get_fence(txn, topic, &unused) != ERR_NOTFOUND;
+	return get_fence(txn, STR_LIT(""), &unused) != ERR_NOTFOUND || get_fence(txn, topic, &unused) != ERR_NOTFOUND ||
+	       fsm_first_ending_shard(txn, topic, &(struct fsm_ending_shard){ 0 }) != ERR_NOTFOUND;
 }
 
 int fsm_get_fences(struct store_txn *txn, struct fsm_lease *out)

@@ -86,7 +86,7 @@ int fsm_shards_pause(struct apply *a, const void *command)
 	if (rc || !fsm_topic_is_growing(a->txn, c->topic))
 		return rc;
 	/* The pause can end before the new shards are placed, and their start must not look like an outage then. */
-	for (uint32_t p = c->old_count; rc == 0 && p < packed.count; p++)
+	for (uint32_t p = c->old_count; rc == 0 && p < packed.count && !packed.stopped; p++)
 		if (packed.slots[p].owner.len == 0)
 			rc = run_plan_start(a, c->topic, p);
 	return rc;
@@ -101,7 +101,7 @@ static int resume(struct apply *a, struct str topic)
 	for (uint32_t p = 0; rc == 0 && p < packed.count; p++) {
 		if (packed.slots[p].owner.len == 0)
 			continue;
-		rc = run_restart_timers(a, topic, p);
+		rc = run_resume(a, topic, p);
 		if (rc == 0)
 			rc = announce(a, packed.slots[p].owner);
 	}
@@ -117,6 +117,65 @@ int growth_on_new_token(struct apply *a, struct str topic, uint32_t partition)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	rc = fsm_del(a, STORE_X_STATE, key_held(key, KIND, topic, partition));
 	return rc || fsm_topic_is_growing(a->txn, topic) ? rc : resume(a, topic);
+}
+
+/* ---- A pause that lasts too long ---- */
+
+/* Advances `topic`, which starts zeroed, to the next one that has been paused for `stall_ms`. ERR_NOTFOUND: the end. */
+static int next_overdue_topic(struct store_txn *txn, uint64_t steady_ms, uint64_t stall_ms, struct str *topic)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at = { .topic = *topic, .partition = UINT16_MAX };
+	struct fsm_outdated_shard shard;
+	if (fsm_get_format(txn) < FSM_FORMAT_9)
+		return ERR_NOTFOUND;
+	int rc = place_prefix_open(&it, txn, STORE_X_STATE, KIND, topic->p ? &at : NULL);
+	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
+		rc = fsm_get_outdated_shard(txn, at.topic, at.partition, &shard);
+		if (rc == 0 && steady_ms >= shard.since_ms + stall_ms)
+			break;
+	}
+	fsm_place_close(&it);
+	*topic = at.topic;
+	return rc;
+}
+
+/* Advances `partition` to the first shard from there on that has an owner, and is not marked as overdue. */
+static bool find_unmarked(struct store_txn *txn, struct str topic, uint32_t *partition)
+{
+	struct fsm_topic t;
+	struct fsm_owner o;
+	if (fsm_get_topic(txn, topic, &t) != 0)
+		return false;
+	for (; *partition < t.partition_count; ++*partition) {
+		fsm_topic_owner(&t, *partition, &o);
+		if (o.owner.len > 0 && !fsm_get_run(txn, topic, *partition).is_pause_overdue)
+			return true;
+	}
+	return false;
+}
+
+bool fsm_has_overdue_pause(struct store_txn *txn, uint64_t steady_ms, uint64_t stall_ms)
+{
+	for (struct str topic = { 0 }; next_overdue_topic(txn, steady_ms, stall_ms, &topic) == 0;)
+		if (find_unmarked(txn, topic, &(uint32_t){ 0 }))
+			return true;
+	return false;
+}
+
+int growth_mark_overdue(struct apply *a, uint64_t stall_ms)
+{
+	struct str topic = { 0 };
+	int rc = 0;
+	while (rc == 0 && (rc = next_overdue_topic(a->txn, steady_time_of(a), stall_ms, &topic)) == 0) {
+		topic = arena_str(a->arena, topic); /* Copy first: a write invalidates LMDB pointers. */
+		for (uint32_t p = 0; rc == 0 && find_unmarked(a->txn, topic, &p); p++) {
+			const struct str owner = arena_str(a->arena, fsm_shard_owner(a->txn, topic, p).owner);
+			fsm_note(a, FSM_DOMAIN_MEMBERS, owner, FSM_OP_PUT);
+			rc = run_mark_pause_overdue(a, topic, p);
+		}
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
 int growth_forget_topic(struct apply *a, struct str topic)

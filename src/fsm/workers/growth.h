@@ -7,6 +7,8 @@
  * Invariant: while a topic is growing, heartbeats list only its outdated shards, and it has no live route. Its other
  * shards may have owners, but their tokens were issued after the growth, and no worker has been given them.
  *
+ * Every shard of a growing topic is *paused*, whatever its run says. After move_stall_s, it is also offline.
+ *
  * A fence cannot do this. It waits for a whole lease, and a known worker can renew its lease while it finishes a job.
  *
  * Ownership: strings are borrowed from the transaction.   Thread: any, each with its own transaction.
@@ -31,5 +33,7 @@ MUST_CHECK int fsm_get_outdated_shard(struct store_txn *txn, struct str topic, u
 MUST_CHECK int fsm_first_outdated_shard(struct store_txn *txn, struct str topic, struct fsm_outdated_shard *out);
 /* Iterates over the outdated shards of all topics, with fsm_place_next. */
 MUST_CHECK int fsm_outdated_shards_open(struct fsm_place_iter *it, struct store_txn *txn);
+/* Would CMD_WORKERS_TIMEOUT make a paused shard offline? */
+bool fsm_has_overdue_pause(struct store_txn *txn, uint64_t steady_ms, uint64_t stall_ms);
 
 #endif /* FSM_WORKERS_GROWTH_H */

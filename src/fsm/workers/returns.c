@@ -64,12 +64,6 @@ static raft_index get_registration(struct store_txn *txn, struct str id)
 	return fsm_get_broker(txn, id, &broker) == 0 ? broker.registration : 0;
 }
 
-static bool serves(struct store_txn *txn, struct str id, struct str topic)
-{
-	struct str topics;
-	return worker_get_topics(txn, id, &topics) == 0 && fsm_names_contain(topics, topic);
-}
-
 /* ---- Former owners ---- */
 
 static bool get_former(struct store_txn *txn, struct str topic, uint32_t partition, uint64_t steady_ms,
@@ -108,20 +102,12 @@ struct str fsm_find_former_owner(struct store_txn *txn, struct str topic, uint32
 		const bool has_returned = registration > former.heard_index || registration == former.registration;
 		/* A machine may run one worker for each topic, all under its host name. */
 		if (has_returned && registration > newest_index && has_identity(txn, id, former.name, former.user) &&
-		    serves(txn, id, topic)) {
+		    fsm_worker_serves(txn, id, topic)) {
 			newest = id;
 			newest_index = registration;
 		}
 	}
 	return newest;
-}
-
-bool fsm_shard_failed_only_on(struct store_txn *txn, struct str topic, uint32_t partition, struct str worker,
-                              uint64_t steady_ms)
-{
-	struct former_owner former;
-	return get_former(txn, topic, partition, steady_ms, &former) && former.departure == DEPARTURE_FAILED &&
-	       has_identity(txn, worker, former.name, former.user);
 }
 
 static int is_being_emptied(struct apply *a, struct str id, bool *out)
@@ -177,6 +163,15 @@ int returns_on_state(struct apply *a, struct str topic, uint32_t partition, stru
 	return put_former(a, topic, partition, &former);
 }
 
+int returns_on_shared_failure(struct apply *a, struct str topic, uint32_t partition)
+{
+	struct former_owner former;
+	if (!get_former(a->txn, topic, partition, steady_time_of(a), &former) || former.departure != DEPARTURE_FAILED)
+		return 0;
+	former.departure = DEPARTURE_SHARED_FAILURE;
+	return put_former(a, topic, partition, &former);
+}
+
 /* A shard that has been failing for long has a fault of its own. */
 static bool fails_elsewhere(struct apply *a, struct str topic, uint32_t partition, struct str name)
 {
@@ -189,12 +184,13 @@ static bool fails_elsewhere(struct apply *a, struct str topic, uint32_t partitio
 	       !str_eq(fsm_worker_name_of(owner), name);
 }
 
-/* A short outage can end before the shard has tried another worker. Other shards then show that it was shared. */
+/* A short outage can end before the shard has tried another worker. Other shards then show that it was shared.
+ * Only logs of formats 7 and 8 need this guess. Since then, the liveness policy's verdict reports an outage. */
 static enum departure classify_failure(struct apply *a, const struct place *p)
 {
 	struct fsm_topic t;
 	unsigned witnesses = 0;
-	if (fsm_get_topic(a->txn, p->topic, &t) != 0)
+	if (format_of(a) >= FSM_FORMAT_9 || fsm_get_topic(a->txn, p->topic, &t) != 0)
 		return DEPARTURE_FAILED;
 	for (uint32_t i = 1; i < t.partition_count && i <= NEIGHBOURS && witnesses < WITNESSES; i++)
 		witnesses +=

@@ -17,10 +17,6 @@
  * the shard has returned. */
 struct str fsm_find_former_owner(struct store_txn *txn, struct str topic, uint32_t partition, uint64_t steady_ms);
 
-/* Has the shard left this worker with a failure that no other worker has shown? Then that machine may be broken. */
-bool fsm_shard_failed_only_on(struct store_txn *txn, struct str topic, uint32_t partition, struct str worker,
-                              uint64_t steady_ms);
-
 /* Does an older worker of the same name and user own shards, and has it been silent since this one came? Then this
  * worker is probably its restart after a crash, and must keep its capacity for those shards. */
 bool fsm_worker_awaits_predecessor(struct store_txn *txn, struct str id);

@@ -8,6 +8,7 @@
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/reports/load.h"
 #include "fsm/workers/growth.h"
+#include "fsm/workers/warmups.h"
 #include "fsm/workers/workers_internal.h"
 
 #define KIND STR_LIT("shard_run")
@@ -22,6 +23,11 @@ static const struct field run_fields[] = {
 	FIELD(U64, fsm_run, confirmed_move, "confirmed_move", 0),
 	FIELD(U64, fsm_run, confirmed_ms, "confirmed_ms", 0),
 	FIELD(BOOL, fsm_run, is_checking, "checking", FIELD_OMITEMPTY | FIELD_ADDED),
+	FIELD(BOOL, fsm_run, is_pause_overdue, "pause_overdue", FIELD_OMITEMPTY | FIELD_ADDED),
+	FIELD(BOOL, fsm_run, is_retry, "retry", FIELD_OMITEMPTY | FIELD_ADDED),
+	FIELD(BOOL, fsm_run, is_warming, "warming", FIELD_OMITEMPTY | FIELD_ADDED),
+	FIELD(U64, fsm_run, warming_move, "warming_move", FIELD_OMITEMPTY | FIELD_ADDED),
+	FIELD(U64, fsm_run, warming_ms, "warming_ms", FIELD_OMITEMPTY | FIELD_ADDED),
 };
 static const struct record_type run_type = RECORD_TYPE("run", fsm_run, run_fields);
 
@@ -44,7 +50,8 @@ static int store_run(struct apply *a, struct str topic, uint32_t partition, cons
 {
 	uint8_t bytes[STORE_KEY_MAX];
 	const struct str key = key_held(bytes, KIND, topic, partition);
-	if (run->state == SHARD_RUNNING && !run->is_checking && !run->is_planned && !run->port && !run->confirmed_move)
+	if (run->state == SHARD_RUNNING && !run->is_checking && !run->is_planned && !run->port &&
+	    !run->confirmed_move && !run->is_pause_overdue && !run->warming_move)
 		return fsm_del(a, STORE_X_STATE, key);
 	return worker_row_put(a, key, &run_type, run);
 }
@@ -53,7 +60,29 @@ static bool is_start_planned(struct store_txn *txn, const struct place *before, 
 {
 	if (before->owner.len == 0 && fsm_get_run(txn, before->topic, before->partition).is_planned)
 		return true;
-	return str_eq(owner, before->target) || fsm_topic_is_growing(txn, before->topic);
+	return str_eq(owner, before->target) || fsm_topic_is_growing(txn, before->topic) ||
+	       fsm_shard_is_recalled(txn, before->topic, before->partition, NULL);
+}
+
+/* Such a worker waits out its delay before it starts the shard, and gives it up again after one failure. In an outage
+ * the shard would thus never be reported as failed. */
+static bool is_retry(struct apply *a, struct str topic, uint32_t partition, struct str owner)
+{
+	struct fsm_shard_fault fault;
+	return format_of(a) >= FSM_FORMAT_9 &&
+	       fsm_get_shard_fault(a->txn, topic, partition, steady_time_of(a), &fault) &&
+	       fsm_shard_was_given_up_by(&fault, owner);
+}
+
+/* A warm-up for the move goes on if the shard arrives before its end, as when the old owner has failed. */
+static void inherit_warmup(struct store_txn *txn, const struct place *before, struct str owner, struct fsm_run *run)
+{
+	const struct fsm_run old = fsm_get_run(txn, before->topic, before->partition);
+	const raft_index move_id = fsm_shard_owner(txn, before->topic, before->partition).move_id;
+	const bool has_begun = str_eq(owner, before->target) && old.warming_move == move_id;
+	run->is_warming = !has_begun || old.confirmed_move != move_id;
+	if (has_begun && run->is_warming)
+		run->started_ms = old.warming_ms;
 }
 
 int run_begin(struct apply *a, const struct place *before, struct str owner)
@@ -64,7 +93,12 @@ int run_begin(struct apply *a, const struct place *before, struct str owner)
 	if (worker.reports_states)
 		run = (struct fsm_run){ .state = SHARD_STARTING,
 			                .started_ms = steady_time_of(a),
-			                .is_planned = is_start_planned(a->txn, before, owner) };
+			                .is_planned = is_start_planned(a->txn, before, owner),
+			                .is_retry = before->owner.len == 0 &&
+			                            is_retry(a, before->topic, before->partition, owner) };
+	if (worker.reports_states && worker.warm_limit > 0)
+		inherit_warmup(a->txn, before, owner, &run);
+	run.is_pause_overdue = owner.len > 0 && fsm_get_run(a->txn, before->topic, before->partition).is_pause_overdue;
 	return rc ? rc : store_run(a, before->topic, before->partition, &run);
 }
 
@@ -73,9 +107,27 @@ int run_plan_start(struct apply *a, struct str topic, uint32_t partition)
 	return store_run(a, topic, partition, &(struct fsm_run){ .is_planned = true });
 }
 
-int run_restart_timers(struct apply *a, struct str topic, uint32_t partition)
+int run_forget(struct apply *a, struct str topic, uint32_t partition)
+{
+	return store_run(a, topic, partition, &(struct fsm_run){ 0 });
+}
+
+int run_rest(struct apply *a, struct str topic, uint32_t partition, struct str reason)
+{
+	return store_run(a, topic, partition, &(struct fsm_run){ .state = SHARD_FAILED, .error = reason });
+}
+
+int run_mark_pause_overdue(struct apply *a, struct str topic, uint32_t partition)
 {
 	struct fsm_run run = fsm_get_run(a->txn, topic, partition);
+	run.is_pause_overdue = true;
+	return store_run(a, topic, partition, &run);
+}
+
+int run_resume(struct apply *a, struct str topic, uint32_t partition)
+{
+	struct fsm_run run = fsm_get_run(a->txn, topic, partition);
+	run.is_pause_overdue = false;
 	if (run.state == SHARD_STARTING)
 		run.started_ms = steady_time_of(a);
 	if (run.confirmed_move)
@@ -103,6 +155,12 @@ static bool reports_checking(struct store_txn *txn, const struct shard_status *s
 	       fsm_get_format(txn) >= FSM_FORMAT_7;
 }
 
+static bool reports_warming(struct store_txn *txn, const struct shard_status *s)
+{
+	return shard_state_parse(s->state) == SHARD_STARTING && str_is(s->error, SHARD_WARMING) &&
+	       fsm_get_format(txn) >= FSM_FORMAT_9;
+}
+
 bool run_is_changed_by(struct store_txn *txn, struct str worker, const struct shard_status *s)
 {
 	struct fsm_replicas set;
@@ -111,7 +169,7 @@ bool run_is_changed_by(struct store_txn *txn, struct str worker, const struct sh
 		return false;
 	const struct fsm_run run = fsm_get_run(txn, s->topic, s->partition);
 	return run.state != shard_state_parse(s->state) || run.port != s->port || !str_eq(run.error, error_of(s)) ||
-	       run.is_checking != reports_checking(txn, s);
+	       run.is_checking != reports_checking(txn, s) || run.is_warming != reports_warming(txn, s);
 }
 
 /* Only a node that has led has reports. An error here must not change the entry's result. */
@@ -129,23 +187,37 @@ int run_report(struct apply *a, struct str worker, const struct shard_status *s)
 	if (!run_is_changed_by(a->txn, worker, s))
 		return 0;
 	const enum shard_state state = shard_state_parse(s->state);
+	const bool is_warming = reports_warming(a->txn, s);
 	struct fsm_run run = fsm_get_run(a->txn, s->topic, s->partition);
 	if (state != run.state) {
-		const int rc = returns_on_state(a, s->topic, s->partition, worker, state);
+		int rc = returns_on_state(a, s->topic, s->partition, worker, state);
+		if (rc == 0)
+			rc = failures_on_state(a, s->topic, s->partition, worker, state);
 		if (rc)
 			return rc;
 		run.is_planned = format_of(a) >= FSM_FORMAT_6 && run.state == SHARD_RUNNING &&
 		                 state == SHARD_STARTING && str_is(s->error, SHARD_RESTARTING);
-		run.state = state;
-		run.started_ms = state == SHARD_STARTING ? steady_time_of(a) : 0;
-		run.is_stalled = false;
+		/* A shard of a worker that reports no starts has counted as running since it arrived. */
+		run.is_retry =
+		    state == SHARD_STARTING && !run.is_planned && is_retry(a, s->topic, s->partition, worker);
 		note_restart(a, s);
 	}
+	if (state != run.state || is_warming != run.is_warming) {
+		run.started_ms = state == SHARD_STARTING ? steady_time_of(a) : 0;
+		run.is_stalled = false;
+	}
+	run.state = state;
+	run.is_warming = is_warming;
 	run.port = s->port;
 	run.error = error_of(s);
 	run.is_checking = reports_checking(a->txn, s);
 	fsm_note(a, FSM_DOMAIN_MEMBERS, worker, FSM_OP_PUT); /* This wakes the watches of routes, and the rebalance. */
-	return store_run(a, s->topic, s->partition, &run);
+	const int rc = store_run(a, s->topic, s->partition, &run);
+	if (rc)
+		return rc;
+	if (state == SHARD_FAILED)
+		return restarts_on_failure(a, s->topic, s->partition, worker, s->error);
+	return restarts_on_run(a, s->topic, s->partition);
 }
 
 int fsm_count_offline_shards(struct store_txn *txn, uint64_t *out)
@@ -156,7 +228,7 @@ int fsm_count_offline_shards(struct store_txn *txn, uint64_t *out)
 	*out = 0;
 	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
 		const struct fsm_run run = fsm_get_run(txn, at.topic, at.partition);
-		*out += fsm_run_is_offline(&run);
+		*out += fsm_run_is_down(&run);
 	}
 	fsm_place_close(&it);
 	return rc == ERR_NOTFOUND ? 0 : rc;
@@ -171,7 +243,7 @@ static int next_overdue_start(struct store_txn *txn, uint64_t steady_ms, uint64_
 	int rc = fsm_runs_open(&it, txn, at->topic.p ? at : NULL);
 	while (rc == 0 && (rc = fsm_place_next(&it, at)) == 0) {
 		const struct fsm_run run = fsm_get_run(txn, at->topic, at->partition);
-		if (fsm_run_is_starting(&run) && steady_ms >= run.started_ms + stall_ms &&
+		if (fsm_run_is_starting(&run) && !run.is_warming && steady_ms >= run.started_ms + stall_ms &&
 		    !fsm_topic_is_growing(txn, at->topic))
 			break;
 	}
@@ -183,6 +255,15 @@ bool fsm_has_overdue_start(struct store_txn *txn, uint64_t steady_ms, uint64_t s
 {
 	struct fsm_place at = { 0 };
 	return next_overdue_start(txn, steady_ms, stall_ms, &at) == 0;
+}
+
+static int record_hang(struct apply *a, struct fsm_place at)
+{
+	struct place p;
+	const int rc = place_load(a, at.topic, at.partition, &p);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	return failures_record(a, &p, FSM_FAILURE_HANG);
 }
 
 int runs_mark_stalled(struct apply *a, uint64_t stall_ms)
@@ -197,6 +278,11 @@ int runs_mark_stalled(struct apply *a, uint64_t stall_ms)
 		fsm_note(a, FSM_DOMAIN_MEMBERS, owner, FSM_OP_PUT);
 		rc = store_run(a, at.topic, at.partition, &run);
 		if (rc == 0)
+			rc = record_hang(a, at);
+		if (rc == 0)
+			rc = restarts_on_failure(a, at.topic, at.partition, owner,
+			                         STR_LIT("its start took longer than move_stall_s"));
+		if (rc == 0 && !fsm_shard_is_blamed(a->txn, at.topic, at.partition))
 			rc = worker_on_failed_start(a, owner);
 	}
 	return rc == ERR_NOTFOUND ? 0 : rc;
@@ -237,8 +323,30 @@ bool fsm_handover_awaits(struct store_txn *txn, struct str target)
 {
 	struct fsm_place at = { 0 };
 	struct fsm_worker worker;
-	return fsm_get_worker(txn, target, &worker) == 0 && worker.readiness != FSM_WORKER_UNKNOWN &&
-	       !worker.is_leaving && run_next_unconfirmed(txn, target, UINT64_MAX, &at) == 0;
+	if (fsm_get_worker(txn, target, &worker) != 0 || worker.readiness == FSM_WORKER_UNKNOWN || worker.is_leaving)
+		return false;
+	if (worker.warm_limit > 0)
+		return fsm_warmup_can_begin(txn, target, worker.warm_limit);
+	return run_next_unconfirmed(txn, target, UINT64_MAX, &at) == 0;
+}
+
+int run_begin_warmup(struct apply *a, struct str topic, uint32_t partition)
+{
+	struct fsm_run run = fsm_get_run(a->txn, topic, partition);
+	run.warming_move = fsm_shard_owner(a->txn, topic, partition).move_id;
+	run.warming_ms = steady_time_of(a);
+	return store_run(a, topic, partition, &run);
+}
+
+int run_confirm_handover(struct apply *a, struct str topic, uint32_t partition)
+{
+	const struct fsm_owner o = fsm_shard_owner(a->txn, topic, partition);
+	const struct str owner = arena_str(a->arena, o.owner);
+	struct fsm_run run = fsm_get_run(a->txn, topic, partition);
+	run.confirmed_move = o.move_id;
+	run.confirmed_ms = steady_time_of(a);
+	const int rc = store_run(a, topic, partition, &run);
+	return rc ? rc : broker_note_revoked(a, owner);
 }
 
 int runs_confirm_handovers(struct apply *a, struct str target, raft_index arrived_index)
@@ -247,14 +355,7 @@ int runs_confirm_handovers(struct apply *a, struct str target, raft_index arrive
 	int rc = 0;
 	while (rc == 0 && (rc = run_next_unconfirmed(a->txn, target, arrived_index, &at)) == 0) {
 		at.topic = arena_str(a->arena, at.topic); /* Copy first: a write invalidates LMDB pointers. */
-		const struct fsm_owner o = fsm_shard_owner(a->txn, at.topic, at.partition);
-		const struct str owner = arena_str(a->arena, o.owner);
-		struct fsm_run run = fsm_get_run(a->txn, at.topic, at.partition);
-		run.confirmed_move = o.move_id;
-		run.confirmed_ms = steady_time_of(a);
-		rc = store_run(a, at.topic, at.partition, &run);
-		if (rc == 0)
-			rc = broker_note_revoked(a, owner);
+		rc = run_confirm_handover(a, at.topic, at.partition);
 	}
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }

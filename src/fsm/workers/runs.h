@@ -21,8 +21,14 @@ struct fsm_run {
 	bool is_planned;           /* That start is the second half of a move, or part of a reload or a growth. */
 	bool is_stalled;           /* It has taken longer than move_stall_s. */
 	bool is_checking;          /* With SHARD_RUNNING, it has not passed its first live check. */
-	raft_index confirmed_move; /* The target of this move has sent a heartbeat since it was chosen, */
+	bool is_pause_overdue;     /* Its topic has been paused for move_stall_s; see growth.h. From format 9. */
+	bool is_retry;             /* That start is on a worker that has just given the shard up. From format 9. */
+	raft_index confirmed_move; /* The target of this move has been heard since it was chosen, or is warm, */
 	uint64_t confirmed_ms;     /* at this steady time. */
+	/* These are from format 9; see warmups.h. */
+	bool is_warming;         /* With SHARD_STARTING, the owner is warming the shard up. That never stalls. */
+	raft_index warming_move; /* The target of this move has been asked to warm the shard up, */
+	uint64_t warming_ms;     /* at this steady time. */
 };
 
 /* A row that cannot be read counts as failed. */
@@ -39,6 +45,13 @@ static inline bool fsm_run_is_starting(const struct fsm_run *run)
 static inline bool fsm_run_is_offline(const struct fsm_run *run)
 {
 	return run->state == SHARD_FAILED || run->is_stalled;
+}
+
+/* What health counts as offline. An overdue pause or a pending retry shows nothing new about the shard or its worker,
+ * so it blames neither. */
+static inline bool fsm_run_is_down(const struct fsm_run *run)
+{
+	return fsm_run_is_offline(run) || run->is_pause_overdue || run->is_retry;
 }
 
 MUST_CHECK int fsm_count_offline_shards(struct store_txn *txn, uint64_t *out);

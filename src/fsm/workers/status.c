@@ -5,8 +5,11 @@
 
 #include <stdio.h>
 
+#include "base/fault.h"
 #include "fsm/members/members_internal.h"
+#include "fsm/workers/warmups.h"
 #include "fsm/workers/workers_internal.h"
+#include "model/liveness.h"
 
 #define KIND STR_LIT("worker_status")
 
@@ -15,6 +18,7 @@ static const struct field worker_fields[] = {
 	FIELD(U64, fsm_worker, since_ms, "since_ms", 0),
 	FIELD(BOOL, fsm_worker, reports_states, "reports_states", 0),
 	FIELD(BOOL, fsm_worker, is_leaving, "leaving", 0),
+	FIELD(U32, fsm_worker, warm_limit, "warm_limit", FIELD_OMITEMPTY | FIELD_ADDED),
 };
 static const struct record_type worker_type = RECORD_TYPE("stored worker status", fsm_worker, worker_fields);
 
@@ -31,6 +35,16 @@ static int store_worker(struct apply *a, struct str id, const struct fsm_worker 
 	uint8_t key[STORE_KEY_MAX];
 	fsm_note(a, FSM_DOMAIN_MEMBERS, id, FSM_OP_PUT);
 	return worker_row_put(a, key_pair(key, KIND, id), &worker_type, worker);
+}
+
+int worker_set_warm_limit(struct apply *a, struct str id, uint32_t limit)
+{
+	struct fsm_worker worker;
+	const int rc = fsm_get_worker(a->txn, id, &worker);
+	if (rc || worker.warm_limit == limit)
+		return rc;
+	worker.warm_limit = limit;
+	return store_worker(a, id, &worker);
 }
 
 int worker_erase_status(struct apply *a, struct str id)
@@ -59,6 +73,10 @@ static bool has_only_failed(struct store_txn *txn, struct str id, struct str top
 	bool has_failed = false;
 	if (fsm_get_topic(txn, topic, &t) != 0 || !t.stateless)
 		return false;
+	/* Such a tenant keeps running where it is, so no other worker would ever show that it is at fault. */
+	if (t.partition_count == 1 && fsm_warmup_failed_recently(txn, topic, 0, 0) &&
+	    !str_eq(fsm_shard_owner(txn, topic, 0).owner, id))
+		return false;
 	for (uint32_t p = 0; p < t.partition_count; p++) {
 		struct fsm_shard_fault fault;
 		struct fsm_owner o;
@@ -66,6 +84,8 @@ static bool has_only_failed(struct store_txn *txn, struct str id, struct str top
 		const bool is_owner = str_eq(o.owner, id);
 		if (is_owner && fsm_get_run(txn, topic, p).state == SHARD_RUNNING)
 			return false;
+		if (fsm_shard_is_blamed(txn, topic, p))
+			continue;
 		/* Until this worker has given the shard up, the stored fault may be from an outage weeks ago. */
 		if (fsm_get_shard_fault(txn, topic, p, 0, &fault) && fsm_shard_was_given_up_by(&fault, id))
 			has_failed |= !fsm_shard_fails_on_proven(txn, &fault);
@@ -78,13 +98,12 @@ static bool has_only_failed(struct store_txn *txn, struct str id, struct str top
 /* A release can be broken for just one of a worker's topics. Call this only while none of its shards is starting. */
 static bool has_failed_topic(struct store_txn *txn, struct str id)
 {
-	struct str topics;
-	if (worker_get_topics(txn, id, &topics) != 0)
-		return true;
-	for (struct str name; fsm_names_next(&topics, &name);)
-		if (has_only_failed(txn, id, name))
-			return true;
-	return false;
+	struct fsm_served_iter it = { .txn = txn };
+	bool is_found = worker_get_topics(txn, id, &it.topics) != 0;
+	for (struct fsm_topic t; !is_found && fsm_served_next(&it, &t);)
+		is_found = has_only_failed(txn, id, t.name);
+	fsm_served_close(&it);
+	return is_found;
 }
 
 static enum fsm_readiness readiness_from_runs(struct store_txn *txn, struct str id)
@@ -96,13 +115,19 @@ static enum fsm_readiness readiness_from_runs(struct store_txn *txn, struct str 
 		if (!(at.roles & FSM_ROLE_OWNER))
 			continue;
 		const struct fsm_run run = fsm_get_run(txn, at.topic, at.partition);
-		has_running |= run.state == SHARD_RUNNING;
+		has_running |= run.state == SHARD_RUNNING && !run.is_checking;
+		if (fsm_shard_is_blamed(txn, at.topic, at.partition))
+			continue;
 		/* A release that listens but fails its live check must not prove the worker. */
-		has_starting |= fsm_run_is_starting(&run) || run.is_checking;
+		has_starting |= run.is_checking;
+		has_starting |= fsm_run_is_starting(&run) && !fsm_shard_is_in_doubt(txn, at.topic, at.partition);
 		has_offline |= fsm_run_is_offline(&run);
 	}
 	fsm_place_close(&it);
-	if (has_running && !has_starting)
+	const struct blame_verdict verdict = fsm_get_worker_history(txn, id).verdict;
+	if (verdict.blame == BLAME_RELEASE)
+		return FSM_WORKER_FAILING;
+	if (has_running && !has_starting && !verdict.is_unready)
 		return has_failed_topic(txn, id) ? FSM_WORKER_FAILING : FSM_WORKER_PROVEN;
 	return has_offline ? FSM_WORKER_FAILING : FSM_WORKER_WAITING;
 }
@@ -122,6 +147,54 @@ static int advance_readiness(struct apply *a, struct str id, enum fsm_readiness 
 int worker_on_failed_start(struct apply *a, struct str id)
 {
 	return advance_readiness(a, id, FSM_WORKER_FAILING);
+}
+
+int worker_on_release_blamed(struct apply *a, struct str id)
+{
+	struct fsm_worker worker;
+	int rc = fsm_get_worker(a->txn, id, &worker);
+	if (rc || worker.readiness == FSM_WORKER_UNKNOWN || worker.readiness == FSM_WORKER_FAILING)
+		return rc;
+	worker.readiness = FSM_WORKER_FAILING;
+	rc = store_worker(a, id, &worker);
+	return rc ? rc : broker_note_revoked(a, id);
+}
+
+static bool has_given_up_unblamed_shard(struct store_txn *txn, struct str id)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_shard_fault fault;
+	struct fsm_place at;
+	bool found = false;
+	for (int rc = fsm_shard_faults_open(&it, txn); rc == 0 && !found && fsm_place_next(&it, &at) == 0;)
+		found = fsm_get_shard_fault(txn, at.topic, at.partition, 0, &fault) &&
+		        fsm_shard_was_given_up_by(&fault, id) && !fsm_shard_is_blamed(txn, at.topic, at.partition);
+	fsm_place_close(&it);
+	return found;
+}
+
+static int start_over(struct apply *a, struct str id)
+{
+	struct fsm_worker worker;
+	int rc = fsm_get_worker(a->txn, id, &worker);
+	if (rc || worker.readiness != FSM_WORKER_FAILING || has_given_up_unblamed_shard(a->txn, id))
+		return rc;
+	worker.readiness = readiness_from_runs(a->txn, id);
+	rc = store_worker(a, id, &worker);
+	return rc ? rc : broker_note_revoked(a, id);
+}
+
+int workers_on_shard_blamed(struct apply *a, struct str topic, uint32_t partition)
+{
+	const struct fsm_shard_history h = fsm_get_shard_history(a->txn, topic, partition);
+	int rc = 0;
+	for (uint64_t number = fsm_first_kept_failure(&h); rc == 0 && number < h.failures; number++) {
+		struct fsm_failure f;
+		rc = fsm_get_failure(a->txn, (struct fsm_place){ .topic = topic, .partition = partition }, number, &f);
+		if (rc == 0) /* Copy first: a write invalidates LMDB pointers. */
+			rc = start_over(a, arena_str(a->arena, f.worker));
+	}
+	return rc;
 }
 
 int fsm_worker_spare(struct apply *a, const void *command)
@@ -145,21 +218,29 @@ static bool has_checking_shard(struct store_txn *txn, struct str id)
 	return found;
 }
 
-static const char *find_unready_reason(struct store_txn *txn, struct str id, const struct fsm_member_extra *x)
+static const char *find_unready_reason(struct store_txn *txn, struct str id, const struct fsm_member_extra *x,
+                                       const char *why_no_moves)
 {
 	if (x->worker.readiness == FSM_WORKER_PROVEN || x->worker.readiness == FSM_WORKER_SPARE)
 		return NULL;
-	if (x->worker.readiness == FSM_WORKER_FAILING)
+	const struct fsm_worker_history h = fsm_get_worker_history(txn, id);
+	const bool has_inherited_blame = h.verdict.blame == BLAME_RELEASE && !h.failed_ms;
+	if (h.verdict.blame == BLAME_RELEASE && !has_inherited_blame)
+		return "shards have failed on it, and its release is blamed; `veena members uncordon` ends its pause";
+	if (x->worker.readiness == FSM_WORKER_FAILING && !has_inherited_blame)
 		return "its first shards have failed to start";
 	if (has_checking_shard(txn, id))
 		return "its first shards have not passed their live check";
 	if (x->counts.owned > 0)
 		return "its first shards are still starting";
+	if (x->counts.coming > 0 && x->worker.warm_limit > 0)
+		return "it is warming up its first shards";
 	if (!fsm_any_topic_is_stateless(txn, x->topics))
 		return "none of its topics exists";
 	if (x->last_resort)
-		return "it gets shards only after a delay, because an earlier worker of this name has failed";
-	return "it waits for its first shards";
+		return "it gets a shard only after a delay of up to 20 s, because an earlier worker of this name has "
+		       "failed; `veena members uncordon` ends that pause";
+	return why_no_moves ? why_no_moves : "it waits for its first shards";
 }
 
 static bool has_or_awaits_shard(struct store_txn *txn, struct str id, struct str topic)
@@ -177,24 +258,35 @@ static bool has_or_awaits_shard(struct store_txn *txn, struct str id, struct str
  * than workers, the rebalance may never send another, so the operator has to know. */
 static bool find_abandoned_topic(struct store_txn *txn, struct str id, struct str topics, struct str *out)
 {
-	while (fsm_names_next(&topics, out))
-		if (!has_or_awaits_shard(txn, id, *out) && has_only_failed(txn, id, *out))
-			return true;
-	return false;
+	struct fsm_served_iter it = { .txn = txn, .topics = topics };
+	bool is_found = false;
+	for (struct fsm_topic t; !is_found && fsm_served_next(&it, &t); *out = t.name)
+		is_found = has_only_failed(txn, id, t.name) && !has_or_awaits_shard(txn, id, t.name);
+	fsm_served_close(&it);
+	return is_found;
 }
 
-void fsm_write_readiness(struct json_writer *w, struct store_txn *txn, struct str id, const struct fsm_member_extra *x)
+void fsm_write_readiness(struct json_writer *w, struct store_txn *txn, struct str id, const struct fsm_member_extra *x,
+                         const char *why_no_moves)
 {
-	char advice[TOPIC_STORED_NAME_MAX + 160];
+	char advice[TOPIC_STORED_NAME_MAX + LIVENESS_REASON_MAX + 160];
 	struct str topic;
 	if (x->worker.readiness == FSM_WORKER_UNKNOWN)
 		return;
-	const char *reason = find_unready_reason(txn, id, x);
+	const char *reason = find_unready_reason(txn, id, x, why_no_moves);
 	if (x->worker.readiness == FSM_WORKER_FAILING && find_abandoned_topic(txn, id, x->topics, &topic)) {
 		(void)snprintf(advice, sizeof(advice),
 		               "its last shard of " STR_FMT " has failed; once the cause is fixed, restart the worker "
 		               "or move a shard of that topic to it",
 		               STR_ARG(topic));
+		reason = advice;
+	}
+	const struct blame_verdict verdict =
+	    reason ? fsm_get_worker_history(txn, id).verdict : (struct blame_verdict){ 0 };
+	if (verdict.is_unready) {
+		(void)snprintf(advice, sizeof(advice),
+		               "it is on trial: " STR_FMT "; `veena members uncordon` ends that",
+		               STR_ARG(verdict.reason));
 		reason = advice;
 	}
 	json_field_bool(w, "ready", !reason);
@@ -218,6 +310,13 @@ static bool update_worker(struct store_txn *txn, const struct cmd_worker_status 
 	       worker->is_leaving != old.is_leaving;
 }
 
+/* No running shard should stop for a target that is leaving; the rebalance chooses another. A target with a warm-up
+ * confirms its moves only through CMD_WORKER_WARMUPS. */
+static bool confirms_at_once(const struct fsm_worker *worker)
+{
+	return !worker->is_leaving && (worker->warm_limit == 0 || SIM_FAULT("handover-skips-warmup"));
+}
+
 bool fsm_worker_status_is_news(struct store_txn *txn, const struct cmd_worker_status *c)
 {
 	const struct shard_status *states = c->states.items;
@@ -227,7 +326,7 @@ bool fsm_worker_status_is_news(struct store_txn *txn, const struct cmd_worker_st
 		if (run_is_changed_by(txn, c->id, &states[i]))
 			return true;
 	return fsm_get_worker(txn, c->id, &worker) != 0 || update_worker(txn, c, &worker) ||
-	       (!worker.is_leaving && run_next_unconfirmed(txn, c->id, c->arrived_index, &at) == 0);
+	       (confirms_at_once(&worker) && run_next_unconfirmed(txn, c->id, c->arrived_index, &at) == 0);
 }
 
 /* A follower can announce a move before the leader has applied it. The heartbeat that this causes then arrives too
@@ -266,6 +365,5 @@ int fsm_worker_status(struct apply *a, const void *command)
 		rc = run_report(a, c->id, &states[i]);
 	if (rc == 0 && update_worker(a->txn, c, &worker))
 		rc = store_worker(a, c->id, &worker);
-	/* No running shard should stop for a target that is leaving. The rebalance chooses another. */
-	return rc || worker.is_leaving ? rc : runs_confirm_handovers(a, c->id, c->arrived_index);
+	return rc || !confirms_at_once(&worker) ? rc : runs_confirm_handovers(a, c->id, c->arrived_index);
 }

@@ -31,7 +31,7 @@ bool fsm_names_contain(struct str names, struct str wanted)
 
 bool fsm_worker_receives(const struct fsm_member *m, struct str topic)
 {
-	return (m->placeable || m->last_resort) && !m->draining && fsm_names_contain(m->topics, topic);
+	return (m->placeable || m->last_resort) && !m->draining && fsm_topics_match(m->topics, topic);
 }
 
 bool fsm_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except)
@@ -90,10 +90,13 @@ int worker_refuse(struct apply *a, struct str id)
 
 /* ---- Registration ---- */
 
-static bool is_valid(const struct cmd_worker_register *c)
+/* Older releases refuse a pattern, so it is accepted only in a log that none of them applies. Validation skips this
+ * rule, because the entry that starts the format may still be ahead. */
+static bool is_valid(struct apply *a, const struct cmd_worker_register *c)
 {
-	for (size_t i = 0; i < c->topics.count; i++)
-		if (!rule_stored_topic_name(c->topics.items[i]))
+	const bool accepts_patterns = is_judging(a) || format_of(a) >= FSM_FORMAT_9;
+	for (const struct str *topic = c->topics.items; topic < c->topics.items + c->topics.count; topic++)
+		if (!worker_topic_is_valid(*topic) || (pattern_has_wildcard(*topic) && !accepts_patterns))
 			return false;
 	return c->topics.count > 0 && c->topics.count <= WORKER_TOPICS_MAX && rule_member_id(c->id) &&
 	       (c->addr.len == 0 || rule_host_port(c->addr)) && rule_incarnation(c->session) && are_tags(&c->tags) &&
@@ -115,14 +118,14 @@ static int check_id_is_free(struct apply *a, struct str id)
 	return rc || members < WORKER_MEMBERS_MAX ? rc : FSM_WORKER_LIMIT;
 }
 
-int worker_store_topics(struct apply *a, const struct cmd_worker_register *c)
+int worker_store_topics(struct apply *a, struct str id, struct str_list topics)
 {
 	uint8_t key[STORE_KEY_MAX];
 	buf_clear(&a->value);
-	for (size_t i = 0; i < c->topics.count; i++)
-		if (!str_is_among(c->topics.items[i], c->topics.items, i))
-			buf_printf(&a->value, "%s" STR_FMT, i ? "," : "", STR_ARG(c->topics.items[i]));
-	return fsm_put(a, STORE_X_STATE, key_pair(key, KIND, c->id),
+	for (size_t i = 0; i < topics.count; i++)
+		if (!str_is_among(topics.items[i], topics.items, i))
+			buf_printf(&a->value, "%s" STR_FMT, i ? "," : "", STR_ARG(topics.items[i]));
+	return fsm_put(a, STORE_X_STATE, key_pair(key, KIND, id),
 	               (struct str){ (const char *)a->value.data, a->value.len }, 0);
 }
 
@@ -133,7 +136,7 @@ int fsm_worker_register(struct apply *a, const void *command)
 	const struct cmd_worker_register *c = command;
 	if (a->describes_workers)
 		return described_worker_register(a, c);
-	int rc = is_valid(c) ? check_id_is_free(a, c->id) : FSM_INVALID;
+	int rc = is_valid(a, c) ? check_id_is_free(a, c->id) : FSM_INVALID;
 	if (rc || is_judging(a))
 		return rc;
 	const struct member m = { .id = c->id,
@@ -149,18 +152,24 @@ int fsm_worker_register(struct apply *a, const void *command)
 	if (rc == 0)
 		rc = member_store(a, NULL, &m);
 	if (rc == 0)
-		rc = worker_store_topics(a, c);
+		rc = worker_store_topics(a, c->id, c->topics);
 	return rc ? rc : broker_start_lease(a, c->id, c->lease_ms);
 }
 
 /* ---- Reports, and the end ---- */
 
-static int forget(struct apply *a, struct str id)
+static int forget(struct apply *a, struct str id, bool has_expired)
 {
 	uint8_t key[STORE_KEY_MAX];
-	int rc = shards_release_all(a, id);
+	int rc = shards_release_all(a, id, has_expired);
+	if (rc == 0)
+		rc = endings_forget_worker(a, id);
+	if (rc == 0)
+		rc = failures_forget_worker(a, id);
 	if (rc == 0)
 		rc = fsm_del(a, STORE_X_STATE, key_pair(key, KIND, id));
+	if (rc == 0)
+		rc = served_forget_worker(a, id);
 	if (rc == 0)
 		rc = worker_erase_status(a, id);
 	if (rc == 0)
@@ -180,7 +189,7 @@ int fsm_worker_report(struct apply *a, const void *command)
 	if (rc || is_judging(a) || row.kind != FSM_KIND_WORKER || !str_eq(row.session, c->session))
 		return rc;
 	if (c->gone)
-		return forget(a, c->id);
+		return forget(a, c->id, false);
 	if (!row.offers) {
 		row.offers = true;
 		fsm_note(a, FSM_DOMAIN_MEMBERS, c->id, FSM_OP_PUT);
@@ -202,7 +211,7 @@ int worker_on_timeout(struct apply *a, struct str id, const struct fsm_broker *b
 	if (fsm_broker_is_leased(b, false) && !SIM_FAULT("worker-lease-ignored"))
 		return 0;
 	rc = names_on_expiry(a, id);
-	return rc ? rc : forget(a, id);
+	return rc ? rc : forget(a, id, true);
 }
 
 int fsm_workers_timeout(struct apply *a, const void *command)
@@ -210,7 +219,9 @@ int fsm_workers_timeout(struct apply *a, const void *command)
 	const struct cmd_workers_timeout *c = command;
 	if (is_judging(a))
 		return 0;
-	const int rc = runs_mark_stalled(a, c->stall_ms);
+	int rc = runs_mark_stalled(a, c->stall_ms);
+	if (rc == 0)
+		rc = growth_mark_overdue(a, c->stall_ms);
 	return rc ? rc : names_forget_outdated(a);
 }
 
@@ -222,6 +233,6 @@ int workers_on_restore(struct apply *a)
 	int rc = 0;
 	while (rc == 0 && (rc = store_find(a->txn, STORE_X_STATE, prefix, false, &key, NULL)) == 0 &&
 	       str_starts(key, prefix))
-		rc = forget(a, arena_str(a->arena, (struct str){ key.p + prefix.len, key.len - prefix.len }));
+		rc = forget(a, arena_str(a->arena, (struct str){ key.p + prefix.len, key.len - prefix.len }), false);
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }

@@ -2,9 +2,10 @@
  *
  * A worker is a member with a broker's lease, and a shard is an unreplicated partition. Its token is its log_epoch.
  *
- * Invariant: a shard leaves a worker only when that worker releases the token, or its lease has run out. Deleting the
- * topic and restoring the cluster forget the owners without either, so they leave a *fence*: no shard of that topic, or
- * of any, gets an owner until the controller has timed the longest lease. tests/model/workers.pml models this.
+ * Invariant: a shard leaves a worker only when that worker releases the token, or its lease has run out. That
+ * outlasts the topic; see endings.h. A restore forgets the owners without either, and so does a deletion before format
+ * 9. They leave a *fence*: no shard of that topic, or of any, gets an owner until the controller has timed the longest
+ * lease. tests/model/workers.pml models this.
  *
  * Ownership: strings are borrowed from the transaction.   Thread: any, each with its own transaction.
  */
@@ -13,6 +14,8 @@
 
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/workers/served.h"
+#include "fsm/workers/stops.h"
 #include "model/workers.h"
 
 /* A list of topics or ids is stored with commas. Takes the first name from `rest`; false at the end. */
@@ -32,7 +35,7 @@ struct fsm_owner fsm_shard_owner(struct store_txn *txn, struct str topic, uint32
 /* The moves that count against max_moves. It reads every move. */
 MUST_CHECK int fsm_count_stored_moves(struct store_txn *txn, uint64_t *out);
 
-/* Must the topic's shards wait for earlier leases? True also on a store error. */
+/* Must the topic's shards wait for earlier leases, or for ending shards? True also on a store error. */
 bool fsm_is_fenced(struct store_txn *txn, struct str topic);
 /* The index of the newest fence and the longest lease behind any. All zero without a fence. */
 MUST_CHECK int fsm_get_fences(struct store_txn *txn, struct fsm_lease *out);

@@ -6,7 +6,6 @@
 #ifndef HTTP_PARAMS_QUERY_H
 #define HTTP_PARAMS_QUERY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/arena.h"

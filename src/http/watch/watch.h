@@ -20,7 +20,6 @@
 #define HTTP_WATCH_WATCH_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

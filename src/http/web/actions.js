@@ -1,188 +1,171 @@
-// What an admin can do to members, moves and policies. Where the API has a dry run, that is the preview.
+// What an admin can do to topics, members, moves and policies. Every preview is the server's dry run of the request.
 
 import { request } from "./api.js";
-import { bytes, duration, plural } from "./format.js";
+import { bytes, duration, plural, sentence } from "./format.js";
 import { buildPath } from "./route.js";
-import { isDown } from "./widgets.js";
+import { facts, notice } from "./widgets.js";
 
-/** @typedef {import("./dialog.js").Action} Action @typedef {import("./dialog.js").Preview} Preview */
+/** @typedef {import("./dialog.js").Action} Action @typedef {import("./dialog.js").Inputs} Inputs */
 
-const MOVES_SHOWN = 5;
 const DURATIONS = [["900", "15 minutes"], ["3600", "1 hour"], ["14400", "4 hours"], ["86400", "24 hours"]];
 
-/** @param {string} text @param {string | false} [warning] @returns {Promise<Preview>} */
-const explain = async (text, warning) =>
-  ({ allowed: true, notes: warning ? [["info", text], ["warn", warning]] : [["info", text]] });
+/**
+ * Simulates the moves that a change would cause. A simulation that fails does not prevent the change.
+ * @param {object} change @returns {Promise<string[]>}
+ */
+const findSideEffects = (change) => request("POST", "policies/rebalance/try", { side_effects: change }).then(
+  (/** @type {{data: Api.Trial}} */ { data }) =>
+    [...data.side_effects?.effects.map(({ message }) => message) ?? [], ...data.warnings ?? []],
+  (error) => [`could not check what would move: ${error.message}`]);
 
 /**
- * @param {(string | number)[]} parts @param {Query} query @param {object | undefined} body
- * @param {(result: Api.DryRun) => string} describe
- * @returns {Promise<Preview>}
+ * @typedef {object} Request
+ * @property {string} [method] by default POST
+ * @property {(string | number)[]} path
+ * @property {Query} [query]
+ * @property {(inputs: Inputs) => object} [body]
+ * @property {object} [change] for the simulation of its side effects
+ * @property {(response: any, inputs: Inputs) => string} done
  */
-async function dryRun(parts, query, body, describe) {
-  /** @type {Api.DryRun} */
-  const result = (await request("POST", buildPath(parts, { ...query, dry_run: true }), body)).data;
-  /** @type {Preview["notes"]} */
-  const notes = result.would ? [["info", describe(result)]] : [];
-  for (const { message } of result.reasons) {
-    notes.push(result.would ? ["warn", `It would wait: ${message}`] : ["bad", `It would be refused: ${message}`]);
-  }
-  for (const text of result.warnings ?? []) notes.push(["warn", text]);
-  return { allowed: result.would, notes };
+
+/** @param {Request} options @returns {Pick<Action, "preview" | "run">} */
+const sends = ({ method = "POST", path, query, body, change, done }) => ({
+  async preview(inputs) {
+    /** @type {Api.DryRun} */
+    const dry = (await request(method, buildPath(path, { ...query, dry_run: true }), body?.(inputs))).data;
+    const warnings = [...dry.warnings ?? [], ...dry.would && change ? await findSideEffects(change) : []];
+    const notes = () => [
+      dry.reasons.map(({ message }) =>
+        (dry.would ? notice("warn", `It would wait: ${message}`) : notice("bad", `It would be refused: ${message}`))),
+      dry.predictions?.map(({ message }) => notice("info", sentence(message))),
+      warnings.map((text) => notice("warn", sentence(text))),
+      Boolean(dry.bytes) && facts({ "Data to copy": bytes(dry.bytes) }),
+    ];
+    return { allowed: dry.would, notes };
+  },
+  run: async (inputs) => done((await request(method, buildPath(path, query), body?.(inputs))).data, inputs),
+});
+
+// ---- stateless topics ----
+
+/** @param {Api.Topic} topic @returns {Action} */
+export function stopOrStart({ name, owner, stopped }) {
+  const label = stopped ? "Start" : "Stop";
+  return {
+    label, title: `${label} ${name}`, owner,
+    ...sends({ method: "PATCH", path: ["topics", name], body: () => ({ stopped: !stopped }),
+      done: () => `${name} is ${stopped ? "started" : "stopped"}.` }),
+  };
 }
 
-/**
- * Adds the moves that a change would cause. A review that fails says so, and does not prevent the change.
- * @param {string} text @param {{cordoned?: Record<string, boolean>, resume?: string}} change
- * @returns {Promise<Preview>}
- */
-async function explainMoves(text, change) {
-  const preview = await explain(text);
-  try {
-    const { data } = await request("POST", "policies/rebalance/try", { side_effects: change });
-    /** @type {Api.SideEffects} */
-    const { moves, move_count: total, complete } = data.side_effects;
-    const listed = moves.slice(0, MOVES_SHOWN)
-      .map(({ topic, partition, from, to }) => `${topic}/${partition}${from ? ` from ${from}` : ""} to ${to}`);
-    if (total > listed.length) listed.push("…");
-    if (total > 0) {
-      preview.notes.push(["warn",
-        `This causes ${complete ? "" : "at least "}${plural(total, "move")}: ${listed.join(", ")}`]);
-    } else if (!complete) {
-      throw new Error("the simulation did not come to rest in time");
-    }
-    for (const warning of data.warnings ?? []) preview.notes.push(["warn", warning]);
-  } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    preview.notes.push(["warn", `Could not check which replicas would move: ${reason}`]);
-  }
-  return preview;
-}
-
-/** @param {string} done @param {string} method @param {(string | number)[]} parts @param {object} [body] @param {Query} [query] */
-async function send(done, method, parts, body, query) {
-  await request(method, buildPath(parts, query), body);
-  return done;
+/** @param {Api.Topic} topic @param {number} [partition] by default, all @returns {Action} */
+export function restart({ name, owner }, partition) {
+  const subject = partition === undefined ? name : `${name}/${partition}`;
+  return {
+    label: "Restart", title: `Restart ${subject}`, owner,
+    ...sends({ path: ["topics", name, "restart"], body: () => ({ partition }),
+      done: () => `${subject} is restarting. The topic's page shows the result.` }),
+  };
 }
 
 // ---- members ----
 
 /** @param {Api.Member} m @returns {Action} */
-export function cordon({ id, cordoned, replicas, owned_partitions: leaders }) {
+export function cordon({ id, cordoned }) {
   const label = cordoned ? "Uncordon" : "Cordon";
   return {
     label, title: `${label} ${id}`,
-    preview: () => explainMoves(cordoned ? `${id} can get new partitions and leaderships again.`
-      : `${id} gets no new partitions, and keeps its ${plural(replicas, "replica")}. Of its `
-        + `${plural(leaders, "leadership")}, the rebalance moves those that another replica can take.`,
-    { cordoned: { [id]: !cordoned } }),
-    run: () => send(`${id} is ${label.toLowerCase()}ed.`, "PATCH", ["cluster", "members", id],
-      { placeable: Boolean(cordoned) }),
+    ...sends({ method: "PATCH", path: ["cluster", "members", id], body: () => ({ placeable: Boolean(cordoned) }),
+      change: { cordoned: { [id]: !cordoned } }, done: () => `${id} is ${label.toLowerCase()}ed.` }),
   };
+}
+
+/**
+ * The newest knowledge of the shown member's drain, so that the page can report its removal as the drain's end.
+ * @type {Map<string, {isDraining: boolean, at: number}>}
+ */
+export const drains = new Map();
+addEventListener("hashchange", () => drains.clear());
+
+/** @param {string} id @param {boolean} isDraining */
+export function noteDrain(id, isDraining, at = performance.now()) {
+  if (at >= (drains.get(id)?.at ?? 0)) drains.set(id, { isDraining, at });
 }
 
 /** @param {Api.Member} m @returns {Action} */
-export function drain({ id, draining, replicas }) {
+export function drain(m) {
+  const { id } = m;
   const path = ["cluster", "members", id, "decommission"];
-  return draining ? {
-    label: "Cancel drain", title: `Keep ${id}`,
-    preview: () => explain(`${id} stays in the cluster with its ${plural(replicas, "replica")}. `
-      + "Completed moves are not undone."),
-    run: () => send(`${id} is no longer draining.`, "DELETE", path),
-  } : {
-    label: "Drain", title: `Drain and remove ${id}`,
-    preview: () => dryRun(path, {}, undefined, (result) => `${plural(result.replicas ?? replicas, "replica")}`
-      + `${result.bytes ? ` with ${bytes(result.bytes)}` : ""} would move off ${id}, which is then removed.`),
-    run: () => send(`${id} is draining.`, "POST", path),
+  const done = () => {
+    noteDrain(id, !m.draining);
+    return `${id} is ${m.draining ? "no longer " : ""}draining.`;
   };
+  if (m.draining) return { label: "Cancel drain", title: `Keep ${id}`, ...sends({ method: "DELETE", path, done }) };
+  return { label: "Drain", title: m.kind === "worker" ? `Drain ${id}` : `Drain and remove ${id}`, ...sends({ path, done }) };
 }
 
-/** @param {string} name @param {Api.Member[]} members @returns {Action} */
-function startMaintenance(name, members) {
-  const path = ["cluster", "maintenance"];
-  const leaders = members.reduce((sum, m) => sum + m.owned_partitions, 0);
-  /** @param {import("./dialog.js").Inputs} inputs */
-  const body = ({ reason, seconds, offline }) =>
-    ({ members: members.map((m) => m.id), reason, for_s: Number(seconds), ignore: offline ? ["only_replica"] : [] });
-  return {
-    label: "Start maintenance", title: `Start maintenance of ${name}`,
-    fields: [
-      { name: "reason", label: "Reason" },
-      { name: "seconds", label: "Expires after", value: "3600", options: DURATIONS },
-      { name: "offline", label: "Let unreplicated partitions go offline", checkbox: true },
-    ],
-    preview: (inputs) => dryRun(path, {}, body(inputs), () => `The cluster can spare ${name}, which leads `
-      + `${plural(leaders, "partition")}. Those with replicas get new leaders, and no replica moves.`),
-    run: (inputs) => send(`${name} is in maintenance for ${duration(Number(inputs.seconds) * 1000)}. `
-      + "Stop a member once it shows as ready.", "POST", path, body(inputs)),
-  };
-}
+/** @param {string} name @param {string[]} members @param {boolean} hasBrokers @returns {Action} */
+const startMaintenance = (name, members, hasBrokers) => ({
+  label: "Start maintenance", title: `Start maintenance of ${name}`,
+  fields: [
+    { name: "reason", label: "Reason" },
+    { name: "seconds", label: "Expires after", value: "3600", options: DURATIONS },
+    ...hasBrokers ? [{ name: "offline", label: "Let unreplicated partitions go offline", checkbox: true }] : [],
+  ],
+  ...sends({
+    path: ["cluster", "maintenance"],
+    body: ({ reason, seconds, offline }) =>
+      ({ members, reason, for_s: Number(seconds), ignore: offline ? ["only_replica"] : [] }),
+    done: (_, { seconds }) =>
+      `${name} is in maintenance for ${duration(Number(seconds) * 1000)}. Stop a member once it shows as ready.`,
+  }),
+});
 
-/** @param {string} name of the member or group @param {Api.Member[]} members @returns {Action} */
+/** @param {string} name @param {string[]} members @param {boolean} hasDown @returns {Action} */
+const stopMaintenance = (name, members, hasDown) => ({
+  label: "Stop maintenance", title: `Stop maintenance of ${name}`,
+  ...sends({ path: ["cluster", "maintenance", "stop"], body: () => ({ members }),
+    change: hasDown ? { ends_maintenance: members } : undefined, done: () => `The maintenance of ${name} has ended.` }),
+});
+
+/** A group that is partly in maintenance has both actions. @param {string} name @param {Api.Member[]} members */
 export function maintenance(name, members) {
-  if (!members.every((m) => m.maintenance)) return startMaintenance(name, members.filter((m) => !m.maintenance));
-  const down = members.filter(isDown).length;
-  return {
-    label: "Stop maintenance", title: `Stop maintenance of ${name}`,
-    preview: () => explain(`${name} returns to service, and must not be stopped any more.`,
-      down > 0 && `Still down: ${plural(down, "member")}.`),
-    run: () => send(`The maintenance of ${name} has ended.`, "POST", ["cluster", "maintenance", "stop"],
-      { members: members.map((m) => m.id) }),
-  };
+  const [inside, outside] = [true, false].map((wanted) => members.filter((m) => Boolean(m.maintenance) === wanted));
+  return [
+    outside.length > 0 && startMaintenance(name, outside.map((m) => m.id), outside.some((m) => m.kind !== "worker")),
+    inside.length > 0 && stopMaintenance(name, inside.map((m) => m.id), inside.some((m) => m.condition?.state === "down")),
+  ];
 }
 
 // ---- moves and policies ----
 
 /** @param {Api.Move} move @returns {Action} */
-export function abortMove({ topic, partition, to }) {
-  const path = ["cluster", "moves", topic, partition, "abort"];
-  return {
-    label: "Abort", title: `Abort the move of ${topic}/${partition}`,
-    preview: () => dryRun(path, { target: to }, undefined, () =>
-      `${to} discards what it has copied. Unless the rebalance is paused, it may start another move.`),
-    run: () => send("The move is aborted.", "POST", path, undefined, { target: to }),
-  };
-}
+export const abortMove = ({ topic, partition, to }) => ({
+  label: "Abort", title: `Abort the move of ${topic}/${partition}`,
+  ...sends({ path: ["cluster", "moves", topic, partition, "abort"], query: { target: to },
+    done: () => "The move is aborted." }),
+});
 
 /** @type {Action} */
 export const abortAllMoves = {
   label: "Abort all", title: "Abort all moves",
-  preview: () => dryRun(["cluster", "moves", "abort"], {}, undefined, ({ intents }) =>
-    `${plural(intents.length, "move")} would be aborted. Unless the rebalance is paused, it may start others.`),
-  run: async () => {
-    const { data } = await request("POST", "cluster/moves/abort");
-    return `Aborted ${plural(data.moves.length, "move")}.${data.more ? " More remain." : ""}`;
-  },
-};
-
-/** @type {Record<string, string | undefined>} */
-const PAUSE_EFFECTS = {
-  placement: "New partitions get no owner.",
-  rebalance: "No move starts, not even to repair a replica or drain a member. Moves in flight continue.",
-  failover: "A partition whose leader fails stays offline.",
-  liveness: "No member is marked dead.",
-  drain: "A drained member is not removed.",
-  admission: "Every authorised request is admitted.",
+  ...sends({ path: ["cluster", "moves", "abort"],
+    done: ({ moves, more }) => `Aborted ${plural(moves.length, "move")}.${more ? " More remain." : ""}` }),
 };
 
 /** @param {string} kind @param {boolean} paused @returns {Action} */
-export function pause(kind, paused) {
-  return paused ? {
-    label: `Resume ${kind}`, title: `Resume the ${kind} policy`,
-    preview: () => explainMoves(`The ${kind} policy runs again at once.`, { resume: kind }),
-    run: () => send(`The ${kind} policy is running.`, "POST", ["control", kind, "resume"]),
-  } : {
-    label: `Pause ${kind}`, title: `Pause the ${kind} policy`,
-    fields: [
-      { name: "reason", label: "Reason" },
-      { name: "seconds", label: "Resume after", value: "3600", options: [...DURATIONS, ["", "Never"]] },
-    ],
-    preview: async ({ reason }) => ({
-      allowed: reason.trim() !== "",
-      notes: [["warn", PAUSE_EFFECTS[kind] ?? "The policy makes no decisions."],
-        ["plain", reason.trim() ? "Others see your name and this reason." : "Enter a reason to continue."]],
-    }),
-    run: ({ reason, seconds }) => send(`The ${kind} policy is paused.`, "POST", ["control", kind, "pause"],
-      { reason, for_s: Number(seconds) || undefined }),
-  };
-}
+export const pause = (kind, paused) => (paused ? {
+  label: `Resume ${kind}`, title: `Resume the ${kind} policy`,
+  ...sends({ path: ["control", kind, "resume"], change: { resume: kind }, done: () => `The ${kind} policy is running.` }),
+} : {
+  label: `Pause ${kind}`, title: `Pause the ${kind} policy`,
+  fields: [
+    { name: "reason", label: "Reason, which others see", required: true },
+    { name: "seconds", label: "Resume after", value: "3600", options: [...DURATIONS, ["", "Never"]] },
+  ],
+  ...sends({
+    path: ["control", kind, "pause"], done: () => `The ${kind} policy is paused.`,
+    // Only the preview is sent without a reason.
+    body: ({ reason, seconds }) => ({ reason: reason.trim() || "preview", for_s: Number(seconds) || undefined }),
+  }),
+});

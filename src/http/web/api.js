@@ -6,6 +6,7 @@ import { buildPath } from "./route.js";
 
 export const PAGE_SIZE = 50;
 const POLL_MS = 2000;
+export const LIVE_MS = 5000; // Older data is not shown as current.
 const SLOW_POLL_MS = 60000;
 const BYTES_PER_MS = 30; // Large responses are polled less often.
 const READ_TIMEOUT_MS = 8000;
@@ -15,12 +16,15 @@ const SCAN_REQUESTS_MAX = 40;
 export class ApiError extends Error {
   /**
    * @param {number} status 0 if no response arrived @param {string} message
-   * @param {string} [traceback] of a policy that has failed
+   * @param {{traceback?: string, outcome?: "none" | "unknown", removed?: boolean}} [details] from the response
    */
-  constructor(status, message, traceback) {
+  constructor(status, message, { traceback, outcome, removed } = {}) {
     super(message);
     this.status = status;
     this.traceback = traceback;
+    this.removed = removed;
+    // An error without an outcome comes from a proxy or the network, unless the request was refused.
+    this.outcome = outcome ?? (status === 0 || status >= 500 ? "unknown" : "none");
   }
 }
 
@@ -42,7 +46,6 @@ export async function request(method, path, body, headers) {
       cache: "no-store",
       headers: {
         "X-Veena-Client": "dashboard",
-        "X-Veena-Format": "8",
         ...(body ? { "Content-Type": "application/json" } : {}),
         ...headers,
       },
@@ -54,7 +57,7 @@ export async function request(method, path, body, headers) {
     throw new ApiError(0, "the server did not respond");
   }
   if (!response.ok) {
-    throw new ApiError(response.status, data?.error ?? `HTTP status ${response.status}`, data?.traceback);
+    throw new ApiError(response.status, data?.error ?? `HTTP status ${response.status}`, data ?? {});
   }
   if (!response.headers.has("X-Veena-Node")) throw new ApiError(0, "the response did not come from veena");
   return { data, headers: response.headers, pollMs: POLL_MS + text.length / BYTES_PER_MS };
@@ -63,12 +66,12 @@ export async function request(method, path, body, headers) {
 // ---- polling ----
 
 /**
- * After a temporary error, `data` is the last good result and `at` its time.
+ * After a temporary error, `data` is the last good result and `at` its time. `isOld` is set after LIVE_MS.
  * @template T
- * @typedef {{data?: T, error?: ApiError, at?: number}} Resource
+ * @typedef {{data?: T, error?: ApiError, at?: number, askedAt?: number, isOld?: boolean}} Resource
  */
 /** @typedef {() => Promise<{data: unknown, pollMs: number}>} Loader */
-/** @typedef {Resource<any> & {load: Loader, due: number, used: boolean, busy?: boolean}} Entry */
+/** @typedef {Resource<any> & {load: Loader, due: number, used: boolean, busy?: boolean, stamp?: string}} Entry */
 
 /** @type {Map<string, Entry>} */
 const entries = new Map();
@@ -82,19 +85,22 @@ async function refresh(entry) {
   let pollMs = POLL_MS;
   entry.busy = true;
   entry.due = Infinity;
+  const askedAt = performance.now();
   try {
     const result = await entry.load();
-    Object.assign(entry, { data: result.data, error: undefined, at: Date.now() });
+    Object.assign(entry, { data: result.data, error: undefined, at: Date.now(), askedAt, isOld: false });
     pollMs = result.pollMs;
   } catch (e) {
-    entry.error = e instanceof ApiError ? e : new ApiError(0, String(e));
-    const { status } = entry.error;
+    const error = e instanceof ApiError ? e : new ApiError(0, String(e));
+    const { status } = error;
+    const isOutage = status === 0 || status >= 500;
+    if (!isOutage || entry.error?.status !== 403) entry.error = error; // An outage grants nothing.
     if ([403, 404].includes(status)) entry.data = undefined;
     if ([400, 403, 422].includes(status)) pollMs = SLOW_POLL_MS;
     signedOut ||= status === 401;
   }
   entry.busy = false;
-  entry.due = Math.min(entry.due, performance.now() + pollMs); // refreshAll may have run meanwhile.
+  entry.due = Math.min(entry.due, performance.now() + pollMs); // It may have become due meanwhile.
   redraw();
 }
 
@@ -102,6 +108,10 @@ export function poll() {
   if (document.hidden || signedOut) return;
   for (const entry of entries.values()) {
     if (!entry.busy && entry.due <= performance.now()) refresh(entry);
+    if (entry.stamp === undefined && !entry.isOld && Date.now() - (entry.at ?? Infinity) > LIVE_MS) {
+      entry.isOld = true;
+      redraw();
+    }
   }
 }
 
@@ -120,11 +130,15 @@ export function track(render) {
   poll();
 }
 
-/** @param {string} key @param {Loader} load @returns {Resource<any>} */
-export function useLoader(key, load) {
+/**
+ * @param {string} key @param {Loader} load
+ * @param {string} [stamp] for data that does not age, but changes with this. The old data stays until the new has loaded.
+ * @returns {Resource<any>}
+ */
+export function useLoader(key, load, stamp) {
   const entry = entries.get(key) ?? { load, due: 0, used: true };
-  entry.used = true;
-  entry.load = load;
+  if (entry.stamp !== stamp) entry.due = 0;
+  Object.assign(entry, { load, stamp, used: true });
   entries.set(key, entry);
   return entry;
 }
@@ -146,6 +160,7 @@ export const useNode = () => useLoader("node", async () => {
  * @typedef {object} ReadOptions
  * @property {"required" | "preferred"} [leader] "preferred" falls back to the local replica
  * @property {number} [pollMs]
+ * @property {string} [stamp] as for useLoader
  */
 
 /** @param {(string | number)[]} parts @param {Query} query @param {ReadOptions} options */
@@ -162,7 +177,7 @@ export function use(parts, query = {}, options = {}) {
   return useLoader(buildPath(parts, query), async () => {
     const { data, pollMs } = await read(parts, query, options);
     return { data, pollMs: options.pollMs ?? pollMs };
-  });
+  }, options.stamp);
 }
 
 /**
@@ -189,7 +204,7 @@ export function usePage(parts, query, options = {}) {
       rows.push(...data[parts[parts.length - 1]]);
       next = data.next_page_token;
     } while (++requests < SCAN_REQUESTS_MAX && next && rows.length < PAGE_SIZE);
-    return { data: { rows, next, body }, pollMs: requests > 1 ? SLOW_POLL_MS : options.pollMs ?? POLL_MS };
+    return { data: { rows, next, body }, pollMs: requests * POLL_MS };
   });
 }
 
@@ -207,9 +222,6 @@ export const useSummary = (tag) => use(["summary"], { group_by: tag });
 
 /** @returns {Resource<Api.Policies>} */
 export const usePolicies = () => use(["policies"], {}, { leader: "required" });
-
-/** Newest first. @param {string} kind @returns {Resource<{versions: Api.Version[]}>} */
-export const useHistory = (kind) => use(["policies", kind, "history"], {}, { pollMs: 10000 });
 
 /** The member tag that names the failure domain. */
 export const useSiteTag = () => String(use(["settings"], {}, { pollMs: 10000 }).data?.site_tag || "rack");

@@ -1,17 +1,19 @@
-// An editor for Lua: CodeMirror if the build has embedded it, and otherwise a text area.
+// An editor for Lua, made with CodeMirror.
 
 import { h } from "./dom.js";
 
 /**
  * @typedef {{line: number, tone: Tone, message: string}} Mark lines count from 1
- * @typedef {{label: string, value: string, readOnly?: boolean, marks?: Mark[], onChange?: (value: string) => void}} Options
+ * @typedef {{label: string, value: string, key?: string, readOnly?: boolean, marks?: Mark[],
+ *   onChange?: OnChange}} Options
+ * @typedef {(value: string, isUndo: boolean) => void} OnChange
  * @typedef {{update: (options: Options) => void}} Widget
  */
 
 /** @type {Promise<unknown> | undefined} */
 let loading;
 
-/** Resolves when both files have loaded or failed. A build without CodeMirror serves empty ones. */
+/** Resolves when both files have loaded or failed. */
 function loadCodeMirror() {
   const url = (/** @type {string} */ name) => new URL(name, import.meta.url).href;
   loading ??= Promise.all([h("link", { rel: "stylesheet", href: url("codemirror.css") }),
@@ -22,26 +24,24 @@ function loadCodeMirror() {
   return loading;
 }
 
-/** Both widgets report every line end as LF. @param {string} text */
+/** CodeMirror reports every line end as LF. @param {string} text */
 const withLineFeeds = (text) => text.replace(/\r\n?/g, "\n");
 
 /** Returns the index of the first line after the opening comments. @param {string} text */
 const firstCodeLine = (text) => Math.max(text.split("\n").findIndex((line) => !/^\s*(--|$)/.test(line)), 0);
 
-/** @param {HTMLElement} parent @param {(value: string) => void} onChange @returns {Widget} */
-function textArea(parent, onChange) {
-  const area = /** @type {HTMLTextAreaElement} */ (
-    h("textarea", { spellcheck: "false", wrap: "off", oninput: () => onChange(area.value) }));
-  const notes = h("div", {});
-  parent.append(area, notes);
-  return {
-    update({ label, value, readOnly = false, marks = [] }) {
-      Object.assign(area, { ariaLabel: label, readOnly });
-      if (area.value !== withLineFeeds(value)) area.value = value;
-      notes.replaceChildren(...marks.map(({ line, tone, message }) =>
-        h("p", { class: `mark-text ${tone}` }, `Line ${line}: ${message}`)));
-    },
-  };
+/**
+ * Replaces only the part that differs, which keeps the cursor and can be undone.
+ * @param {CodeMirror.Editor} editor @param {string} text
+ */
+function replaceText(editor, text) {
+  const old = editor.getValue();
+  const shorter = Math.min(old.length, text.length);
+  let [head, tail] = [0, 0];
+  while (head < shorter && old[head] === text[head]) head++;
+  while (head + tail < shorter && old.at(-1 - tail) === text.at(-1 - tail)) tail++;
+  editor.replaceRange(text.slice(head, text.length - tail), editor.posFromIndex(head),
+    editor.posFromIndex(old.length - tail), "setValue");
 }
 
 /** Returns a function that removes the mark. @param {CodeMirror.Editor} editor @param {Mark} mark */
@@ -56,7 +56,7 @@ function addMark(editor, { line, tone, message }) {
 }
 
 /**
- * @param {CodeMirror.Factory} create @param {HTMLElement} parent @param {(value: string) => void} onChange
+ * @param {CodeMirror.Factory} create @param {HTMLElement} parent @param {OnChange} onChange
  * @returns {Widget}
  */
 function codeMirror(create, parent, onChange) {
@@ -66,10 +66,11 @@ function codeMirror(create, parent, onChange) {
     extraKeys: { Tab: false, "Shift-Tab": false },
   });
   new ResizeObserver(() => editor.refresh()).observe(parent);
-  editor.on("change", (_, { origin }) => origin !== "setValue" && onChange(editor.getValue()));
+  editor.on("change", (_, { origin }) => origin !== "setValue" && onChange(editor.getValue(), origin === "undo"));
   /** @type {(() => void)[]} */
   let removers = [];
   let shownMarks = "[]";
+  let isNew = true;
   return {
     update({ label, value, readOnly = false, marks = [] }) {
       editor.setOption("screenReaderLabel", label);
@@ -78,10 +79,14 @@ function codeMirror(create, parent, onChange) {
         editor.setOption("lineWrapping", !readOnly);
       }
       if (editor.getValue() !== withLineFeeds(value)) {
-        editor.setValue(value);
-        editor.clearHistory();
+        replaceText(editor, withLineFeeds(value));
         shownMarks = "";
-        if (readOnly) editor.scrollTo(0, editor.heightAtLine(firstCodeLine(value), "local"));
+      }
+      if (isNew) {
+        editor.clearHistory();
+        editor.setCursor(0, 0);
+        editor.scrollTo(0, readOnly ? editor.heightAtLine(firstCodeLine(value), "local") : 0);
+        isNew = false;
       }
       if (shownMarks === JSON.stringify(marks)) return;
       shownMarks = JSON.stringify(marks);
@@ -91,6 +96,9 @@ function codeMirror(create, parent, onChange) {
     },
   };
 }
+
+/** @type {Map<string | undefined, CodeEditor>} An editor with a key keeps its undo history while another view is shown. */
+const kept = new Map();
 
 /** A render creates a new element each time. dom.js keeps the one on the page, and hands it the new options. */
 class CodeEditor extends HTMLElement {
@@ -109,14 +117,21 @@ class CodeEditor extends HTMLElement {
   }
 
   async connectedCallback() {
+    if (this.#options.key) kept.set(this.#options.key, this);
     await loadCodeMirror();
     if (this.#widget || !this.isConnected) return;
-    const onChange = (/** @type {string} */ value) => this.#options.onChange?.(value);
-    this.#widget = window.CodeMirror ? codeMirror(window.CodeMirror, this, onChange) : textArea(this, onChange);
+    if (!window.CodeMirror) {
+      this.replaceChildren(h("p", { class: "notice bad" }, "The editor could not be loaded. Reload the page."));
+      return;
+    }
+    this.#widget = codeMirror(window.CodeMirror, this, (...change) => this.#options.onChange?.(...change));
     this.#widget.update(this.#options);
   }
 }
 customElements.define("code-editor", CodeEditor);
 
 /** @param {Options} options */
-export const codeEditor = (options) => Object.assign(new CodeEditor(), { options });
+export function codeEditor(options) {
+  const known = kept.get(options.key);
+  return Object.assign(known && !known.isConnected ? known : new CodeEditor(), { options });
+}

@@ -1,8 +1,9 @@
 // The policies' recent decisions, and one decision with its intents.
 
-import { PAGE_SIZE, use } from "./api.js";
+import { mayObserve } from "./access.js";
+import { PAGE_SIZE, use, usePolicies } from "./api.js";
 import { h } from "./dom.js";
-import { count, UNKNOWN, words } from "./format.js";
+import { count, origin, plural, UNKNOWN, words } from "./format.js";
 import { currentQuery, href, hrefWith } from "./route.js";
 import {
   badge, card, codeBlock, facts, heading, inline, link, loaded, memberLink, muted, partitionLink, prose, searchBox,
@@ -17,7 +18,8 @@ const FILTERED_POLL_MS = 30000; // A filter may search all the decisions that th
 const subject = (intent) => (intent.topic ? partitionLink(intent) : memberLink(intent.member));
 
 /** @param {Api.Intent} intent */
-function action({ from, to, leader, replicas, abort, dead, remove }) {
+function action({ owner, from = owner, to, leader, replicas, abort, dead, remove, measure }) {
+  if (measure) return words(measure).replace(/^blame /, "blame the ");
   if (abort) return "abort the move";
   if (replicas) return inline("place on", replicas.map(memberLink));
   if (leader) return inline("elect", memberLink(leader));
@@ -34,7 +36,7 @@ const outcomeBadge = ({ outcome = "planned", code }) =>
 export const intentTable = (intents, omitted = 0) => [
   table(intents, [
     { title: "Subject", style: "name", cell: subject },
-    { title: "Action", cell: action },
+    { title: "Action", style: "name", cell: action },
     { title: "Outcome", cell: outcomeBadge },
     { title: "Reason", style: "text wide", cell: (intent) => intent.reason },
   ], "No changes"),
@@ -63,7 +65,7 @@ const decisionTable = ({ decisions }) => table([...decisions].reverse(), [
 ], "None recorded by the current leader");
 
 /** @param {Query} filter */
-export const recentDecisions = (filter) =>
+export const recentDecisions = (filter) => mayObserve() &&
   card("Recent decisions", loaded(useDecisions(filter, RECENT), "decisions", decisionTable),
     link(href(["decisions"], { ...filter, partition: null }), "All decisions"));
 
@@ -71,8 +73,7 @@ export function decisionsView() {
   const { kind = "", topic, member, limit: wanted } = currentQuery();
   const limit = Number(wanted) || PAGE_SIZE;
   const list = useDecisions({ kind, topic: topic?.trim(), member: member?.trim() }, limit);
-  /** @type {string[]} */
-  const kinds = use(["policies"], {}, { leader: "required" }).data?.kinds ?? [];
+  const kinds = usePolicies().data?.kinds.filter((name) => name !== "layout") ?? [];
   return [
     heading("Decisions", selector("kind", "Policy", kind, [["", "all"], ...kinds.map((name) => [name])]),
       searchBox("topic", "Exact topic name"), searchBox("member", "Exact member id")),
@@ -87,8 +88,9 @@ export function decisionsView() {
 /** @param {Api.Decision} d */
 const decisionDetails = (d) => [
   card(prose(d.summary || d.reason || "No reason given"), facts({
-    Policy: link(href(["policies", d.kind]), d.kind), Version: d.policy_version || d.source, When: time(d.at),
-    Trigger: d.trigger, Duration: `${d.duration_ms} ms`, "Log index": count(d.index), Repeated: d.repeated,
+    Policy: link(href(["policies", d.kind]), d.kind), Source: origin({ source: d.source, version: d.policy_version }),
+    When: time(d.at), Trigger: words(d.trigger), Duration: `${d.duration_ms} ms`, "Log index": count(d.index),
+    Repeated: d.repeated && plural(d.repeated, "time"),
   })),
   card("Intents", intentTable(d.intents, d.left_out)),
   Boolean(d.logs?.length) && card("Policy log", codeBlock(d.logs?.join("\n"))),

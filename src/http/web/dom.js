@@ -59,18 +59,41 @@ function updateElement(old, next) {
   if (isField(old) && Reflect.get(old, "value") !== value) Reflect.set(old, "value", value);
 }
 
-/** @param {Element} old @param {Element} next */
+/** @param {Node} [node] */
+const keyOf = (node) => (node instanceof HTMLElement ? node.dataset.key : undefined);
+
+/** @param {string} key @param {HTMLElement} element */
+export function keyed(key, element) {
+  element.dataset.key = key;
+  return element;
+}
+
+/** A link to another object is another element, and must not inherit the focus. @param {Node} node */
+const kindOf = (node) => (node instanceof HTMLAnchorElement ? `A ${node.hash.split("?")[0]}` : node.nodeName);
+
+/**
+ * Children are matched by position, or by `data-key`, so that the focus stays with its object when others come or go.
+ * @param {Element} old @param {Element} next
+ */
 function updateChildren(old, next) {
-  const current = [...old.childNodes];
   const wanted = [...next.childNodes];
-  current.slice(wanted.length).forEach((node) => node.remove());
+  const keys = new Set(wanted.map(keyOf));
+  for (const node of [...old.childNodes]) {
+    if (keyOf(node) !== undefined && !keys.has(keyOf(node))) node.remove();
+  }
   wanted.forEach((child, i) => {
-    const node = current[i];
+    if (keyOf(child) !== undefined && keyOf(child) !== keyOf(old.childNodes[i])) {
+      const known = [...old.childNodes].slice(i).find((node) => keyOf(node) === keyOf(child));
+      old.insertBefore(known ?? child, old.childNodes[i] ?? null);
+      if (!known) return;
+    }
+    const node = old.childNodes[i];
     if (!node) old.append(child);
-    else if (node.nodeName !== child.nodeName) node.replaceWith(child);
+    else if (kindOf(node) !== kindOf(child)) node.replaceWith(child);
     else if (node instanceof Element && child instanceof Element) updateElement(node, child);
     else if (node.nodeValue !== child.nodeValue) node.nodeValue = child.nodeValue;
   });
+  [...old.childNodes].slice(wanted.length).forEach((node) => node.remove());
 }
 
 /** @param {string} id */
@@ -82,7 +105,13 @@ export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(
  * @param {Child[]} children
  */
 export function show(id, ...children) {
-  updateChildren(byId(id), h("div", {}, children));
+  const root = byId(id);
+  const focused = root.contains(document.activeElement) && document.activeElement;
+  updateChildren(root, h("div", {}, children));
+  // An element loses the focus when it moves. If it is gone or disabled, the keyboard continues from its container.
+  if (focused instanceof HTMLElement) {
+    (focused.isConnected && !focused.matches(":disabled") ? focused : root).focus({ preventScroll: true });
+  }
 }
 
 /** Ask main.js to render the current view again. */

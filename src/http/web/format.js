@@ -19,6 +19,13 @@ export const percent = (fraction) => `${Math.floor(100 * fraction)}%`;
 /** @param {string} code */
 export const words = (code) => code.replaceAll("_", " ");
 
+/** Capitalises a server's message, unless it may begin with a name. @param {string} text */
+export const sentence = (text) =>
+  `${text.replace(/^(the|this|while|other|unless|no|could) /, (word) => word[0].toUpperCase() + word.slice(1))}.`;
+
+/** The API calls a built-in policy "shipped". @param {{source: string, version: number}} policy */
+export const origin = ({ source, version }) => ({ pushed: `version ${version}`, shipped: "built-in" })[source] ?? source;
+
 /** @param {number} [n] */
 export function bytes(n) {
   if (n === undefined) return UNKNOWN;
@@ -30,6 +37,13 @@ export function bytes(n) {
 
 /** @param {number} [n] */
 export const cores = (n) => (n === undefined ? UNKNOWN : `${n.toFixed(2)} cores`);
+
+/** A figure of a load report, whose name gives its unit. @param {string} name @param {number} [n] */
+export function figure(name, n) {
+  const rate = /_(per_s|rate)$/.test(name) ? "/s" : "";
+  if (name === "cpu") return cores(n);
+  return (/bytes|^memory$|^capacity$/.test(name) ? bytes(n) : count(n)) + rate;
+}
 
 const TIME_UNITS = Object.entries({ d: 86400000, h: 3600000, m: 60000, s: 1000 });
 

@@ -61,19 +61,19 @@ export function logView() {
   const filter = { topic: topic?.trim(), actor: actor?.trim(), bookkeeping: show === "all" };
   /** @type {import("./api.js").Resource<Awaited<ReturnType<typeof readPage>>>} */
   const page = useLoader(buildPath(["log", last], filter), async () =>
-    ({ data: await readPage(last, filter), pollMs: Infinity }));
+    ({ data: await readPage(last, filter), pollMs: Infinity }), "on request");
   return [
     heading("Log", selector("show", "Show", show, [["changes", "Changes and decisions"], ["all", "All entries"]]),
       searchBox("topic", "Exact topic name"), searchBox("actor", "Exact user or policy:KIND"),
       button("Refresh", refreshAll)),
     card(null, loaded(page, "the log", ({ rows, next }) => [
-      h("div", { class: "log" }, table(rows, [
+      table(rows, [
         { title: "Index", style: "wide", cell: (entry) => count(entry.index) },
         { title: "When", style: "wide", cell: (entry) => time((entry.change.time_ms ?? 0) / 1000) },
         { title: "Requested by", cell: actorOf },
         { title: "Subject", style: "name", cell: (entry) => entry.change.subject },
         { title: "Change", style: "text progress", cell: changeOf },
-      ], next ? "No changes on this page" : "No changes in the rest of the retained log")),
+      ], next ? "No changes on this page" : "No changes in the rest of the retained log"),
       pager(next),
     ], "the `admin` grant")),
   ];

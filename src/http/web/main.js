@@ -1,6 +1,7 @@
 // Choose the view from the URL, and render it with the navigation and the connection status.
 
-import { isSignedOut, poll, track, useHealth, useNode, useStatus, useWhoami } from "./api.js";
+import { mayObserve, mayOpen } from "./access.js";
+import { isSignedOut, LIVE_MS, poll, track, useHealth, useNode, useStatus, useWhoami } from "./api.js";
 import { decisionsView, decisionView } from "./decisions.js";
 import { renderDialog } from "./dialog.js";
 import { byId, h, show } from "./dom.js";
@@ -18,7 +19,6 @@ import { badge, empty, muted, notice } from "./widgets.js";
 
 const TICK_MS = 500;
 const DRAW_MS = 30; // Responses that arrive together cause one render.
-const STALE_AFTER_MS = 5000;
 
 /** @type {{path: string, title: string, views: ((...args: string[]) => Child)[]}[]} views by number of arguments */
 const SECTIONS = [
@@ -35,7 +35,7 @@ const SECTIONS = [
 
 /** @returns {{tone: Tone, label: string, warning?: string}} */
 function connection() {
-  const { data, error } = useNode();
+  const { data, error, isOld } = useNode();
   if (isSignedOut()) {
     return { tone: "bad", label: "Signed out", warning: "Your credentials were rejected. Reload the page to sign in." };
   }
@@ -43,8 +43,11 @@ function connection() {
     return { tone: "bad", label: "Disconnected", warning: `This page is not updating: ${error.message}. Retrying.` };
   }
   if (!data) return { tone: "plain", label: "Connecting" };
-  const inContact = data.leader && data.contactMs >= 0 && data.contactMs <= STALE_AFTER_MS;
-  if (inContact && !useHealth().data?.stale) return { tone: "good", label: "Live" };
+  const inContact = data.leader && data.contactMs >= 0 && data.contactMs <= LIVE_MS;
+  const health = useHealth();
+  if (inContact && !health.data?.stale) {
+    return isOld || (health.data && health.isOld) ? { tone: "plain", label: "Delayed" } : { tone: "good", label: "Live" };
+  }
   const cause = data.leader ? "is not in sync with the leader" : "knows no leader";
   const warning = `Stale data: ${data.node} ${cause}. This page shows its local replica at index ${count(data.index)}`
     + ", which may lack recent changes and member failures.";
@@ -54,7 +57,7 @@ function connection() {
 function identity() {
   const me = useWhoami().data;
   if (!me) return null;
-  return me.user ? [muted("Signed in as "), me.user, !me.admin && muted(" (view only)")] : muted("Authentication is off");
+  return me.user ? [muted("Signed in as "), me.user, !me.admin && muted(" (not an admin)")] : muted("Authentication is off");
 }
 
 function render() {
@@ -62,12 +65,13 @@ function render() {
   const section = SECTIONS.find((item) => item.path === path);
   const { tone, label, warning } = connection();
   const node = useNode().data;
-  const status = useStatus().data;
+  const status = mayObserve() && useStatus().data;
   const problems = useHealth().data?.reasons.filter((reason) => reason.severity !== "notice").length;
 
   document.title = `${problems ? `(${problems}) ` : ""}${args.join("/") || section?.title || "Not found"} · veena`;
-  document.body.classList.toggle("stale", Boolean(warning));
-  show("nav", SECTIONS.map((item) => h("a", { href: href([item.path]), "aria-current": item === section && "page" },
+  document.body.classList.toggle("stale", tone !== "good");
+  show("nav", SECTIONS.filter((item) => mayOpen(href([item.path]))).map((item) => h("a",
+    { href: href([item.path]), "aria-current": item === section && "page", "data-key": item.title },
     item.title, !item.path && Boolean(problems) && badge("bad", problems))));
   show("user", identity());
   show("connection", badge(tone, label));
@@ -89,7 +93,7 @@ addEventListener("hashchange", ({ oldURL, newURL }) => {
   const [before, after] = [oldURL, newURL].map((url) => new URL(url).hash.split("?")[0]);
   if (before !== after) show("view");
   track(render);
-  if (before !== after || document.activeElement === document.body) {
+  if (before !== after || document.activeElement?.matches("body, #view")) {
     byId("view").focus();
     scrollTo(0, 0);
   }

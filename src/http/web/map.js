@@ -22,13 +22,14 @@ function metricsOf(map) {
 }
 
 /** @param {Api.MapPartition} p @param {string} member @param {string} metric @returns {import("./topology.js").Cell} */
-function cellOf({ topic, partition, leader, condition, replicas, stats }, member, metric) {
+function cellOf({ topic, partition, leader, condition, replicas, stats, stateless }, member, metric) {
   const leads = leader === member;
   return {
     name: `${topic}/${partition}`,
     url: href(["topics", topic, partition]),
     state: condition.state === "offline" && (leads || !leader) ? "down" : replicas[member],
     leads,
+    shardState: stateless && leads ? words(condition.state) : undefined,
     note: condition.cause && `${words(condition.state)}: ${condition.cause}`,
     load: metric === "replicas" ? 1 : stats?.[metric],
   };
@@ -57,7 +58,10 @@ function unplacedNotice({ partitions }) {
   const unplaced = partitions.filter((p) => p.condition.state === "unplaced");
   if (unplaced.length === 0) return null;
   const { topic, partition } = unplaced[0];
-  return h("p", { class: "notice warn" }, inline(`${plural(unplaced.length, "partition")} without a member.`,
+  const shards = unplaced.filter((p) => p.stateless).length;
+  const others = unplaced.length - shards;
+  return h("p", { class: "notice warn" }, inline(others > 0 && `${plural(others, "partition")} without a broker. `,
+    shards > 0 && `${plural(shards, "shard")} without a worker.`,
     link(href(["topics", topic, partition]), `Explain ${topic}/${partition}`)));
 }
 
@@ -88,8 +92,8 @@ const topicField = (text, suggestions) => [
 ];
 
 function healthLink() {
-  const health = useHealth().data;
-  return health && link(href([]), badge(HEALTH_TONES[health.status], `Cluster is ${health.status}`));
+  const { data, error } = useHealth();
+  return data && !error && link(href([]), badge(HEALTH_TONES[data.status], `Cluster is ${data.status}`));
 }
 
 export function mapView() {

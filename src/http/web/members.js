@@ -1,11 +1,11 @@
 // The members grouped by rack, and one member with its replicas.
 
-import { cordon, drain, maintenance } from "./actions.js";
+import { cordon, drain, drains, maintenance, noteDrain } from "./actions.js";
 import { use, useSiteTag } from "./api.js";
 import { recentDecisions } from "./decisions.js";
 import { actionButton } from "./dialog.js";
-import { h } from "./dom.js";
-import { ago, bytes, cores, count, natural, percent, plural, UNKNOWN } from "./format.js";
+import { h, keyed } from "./dom.js";
+import { ago, bytes, cores, count, figure, natural, percent, plural, UNKNOWN } from "./format.js";
 import { drainProgress } from "./moves.js";
 import { partitionList } from "./partitions.js";
 import { currentQuery, href, hrefWith } from "./route.js";
@@ -34,10 +34,12 @@ function maintenanceBadge(m) {
 const drainBadge = ({ drain: d, decommission_blocked: blocked }) => (blocked?.length ? badge("bad", "drain blocked")
   : d && d.replicas_total > 0 && muted(`${percent(1 - d.replicas_left / d.replicas_total)} drained`));
 
+/** @param {Api.Member} m */
+const operatorStates = (m) => /** @type {const} */ (["draining", "maintenance", "cordoned"]).filter((state) => m[state]);
+
 /** A more serious condition does not hide what an operator has set. @param {Api.Member} m */
-const operatorBadges = ({ condition, draining, maintenance: grant, cordoned }) =>
-  Object.entries({ draining, maintenance: grant, cordoned })
-    .map(([state, isSet]) => isSet && state !== condition?.state && badge("plain", state));
+const operatorBadges = (m) =>
+  operatorStates(m).map((state) => state !== m.condition?.state && badge("plain", state));
 
 /** @param {Api.Member} m */
 const statusBadges = (m) => inline(conditionBadge(m.condition), operatorBadges(m),
@@ -96,7 +98,8 @@ const isWorker = (m) => m.kind === "worker";
 /** The members are either all workers, or none. @type {typeof storageColumns} */
 function memberColumns(members, load) {
   return [
-    { title: "Member", sort: (m) => m.id, cell: (m) => inline(memberLink(m.id), m.kind !== "broker" && muted(m.kind)) },
+    { title: "Member", style: "name", sort: (m) => m.id,
+      cell: (m) => inline(memberLink(m.id), m.kind !== "broker" && muted(m.kind)) },
     { title: "Status", sort: rank, cell: statusBadges },
     ...members.some(isWorker) ? shardColumns(members, load) : storageColumns(members, load),
     { title: "Heartbeat", style: "number wide", sort: (m) => m.heartbeat_age_seconds,
@@ -111,8 +114,8 @@ function groupMembers(members, tag) {
   const groups = new Map();
   for (const m of [...members].sort((a, b) => rank(a) - rank(b) || natural(a.id, b.id))) {
     const name = groupOf(m, tag);
-    const text = [m.id, m.addr, m.status, m.condition?.state, ...Object.entries(m.tags).map((pair) => pair.join("="))]
-      .join(" ");
+    const text = [m.id, m.addr, m.status, m.condition?.state, ...operatorStates(m),
+      ...Object.entries(m.tags).map((pair) => pair.join("="))].join(" ");
     if (!text.toLowerCase().includes(q.trim().toLowerCase()) || (only && only !== `${tag}=${name}`)) continue;
     if (!groups.has(name)) groups.set(name, []);
     groups.get(name)?.push(m);
@@ -136,14 +139,14 @@ function groupCards(members, tag) {
   if (!total) return card(null, empty("No matching members"));
   return h("div", { class: "members" }, groups.map(([name, rows]) => {
     const down = rows.filter(isDown).length;
-    return card(name ? `${tag} ${name}` : tag === UNGROUPED ? "All members" : `No ${tag}`, [
+    return keyed(name, card(name ? `${tag} ${name}` : tag === UNGROUPED ? "All members" : `No ${tag}`, [
       kindTable(rows, false, limit),
       kindTable(rows, true, limit),
       rows.length > limit &&
         h("p", { class: "pager" }, link(hrefWith({ only: `${tag}=${name}` }), `Show all ${count(rows.length)}`)),
     ], inline(down > 0 && badge("bad", `${count(down)} down`), muted(plural(rows.length, "member")),
       // The action covers the whole group, also the members that a search hides.
-      actionButton(name !== "" && maintenance(`${tag} ${name}`, members.filter((m) => groupOf(m, tag) === name)))));
+      name !== "" && maintenance(`${tag} ${name}`, members.filter((m) => groupOf(m, tag) === name)).map(actionButton))));
   }));
 }
 
@@ -172,7 +175,8 @@ function memberDetails(m) {
   const { topic } = currentQuery();
   const stats = load.byMember.get(m.id);
   const shown = isWorker(m) ? ["cpu", "memory", "age_s"] : ["bytes", "capacity", "age_s"];
-  const custom = Object.entries(stats ?? {}).filter(([name]) => !shown.includes(name));
+  const custom = Object.entries(stats ?? {}).filter(([name]) => !shown.includes(name))
+    .map(([name, value]) => [name, figure(name, value)]);
   const shardFacts = {
     Shards: count(m.owned_partitions), CPU: reported(stats, cores(stats?.cpu)),
     Memory: reported(stats, bytes(stats?.memory)),
@@ -194,10 +198,18 @@ function memberDetails(m) {
       Tags: pairs(m.tags), Labels: pairs(m.labels),
       Load: custom.length > 0 && reported(stats, pairs(Object.fromEntries(custom))),
     })),
-    card(isWorker(m) ? "Shards" : "Replicas", partitionList({ member: m.id, prefix: topic }),
+    card(isWorker(m) ? "Shards" : "Replicas",
+      partitionList({ member: m.id, prefix: topic }, isWorker(m) ? "shards" : "partitions"),
       topic && link(hrefWith({ topic: null, after: null }), `Only topics that start with ${topic}; show all`)),
     recentDecisions({ member: m.id }),
   ];
+}
+
+/** @param {string} id @param {boolean} [isRemoved] */
+function absence(id, isRemoved) {
+  if (drains.get(id)?.isDraining) return notice("good", `${id} is drained and removed.`);
+  const text = isRemoved ? "has been removed from the cluster" : "is not a member. A worker is forgotten once it stops";
+  return [notice("plain", `${id} ${text}.`), recentDecisions({ member: id })];
 }
 
 /** @param {string} id */
@@ -205,8 +217,13 @@ export function memberView(id) {
   /** @type {import("./api.js").Resource<Api.Member>} */
   const member = use(["cluster", "members", id], {}, { leader: "preferred" });
   const m = member.data;
+  // A member that leaves while it is down, or during a blocked drain, has been given up.
+  const isStuck = m && (isDown(m) && m.replicas > 0 || Boolean(m.decommission_blocked?.length));
+  // A worker that stops drains itself, which is not the end of an operator's drain.
+  const mayBeStopping = m && isWorker(m) && drains.get(id)?.isDraining === false;
+  if (m) noteDrain(id, m.draining && !isStuck && !mayBeStopping, member.askedAt);
   return [
-    heading([muted("Member "), id], m && [maintenance(id, [m]), cordon(m), drain(m)].map(actionButton)),
-    loaded(member, "this member", memberDetails),
+    heading([muted("Member "), id], m && [...maintenance(id, [m]), cordon(m), drain(m)].map(actionButton)),
+    member.error?.status === 404 ? absence(id, member.error.removed) : loaded(member, "this member", memberDetails),
   ];
 }

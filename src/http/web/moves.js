@@ -25,7 +25,8 @@ function copyBar(p) {
 }
 
 /** @param {Api.Move} move */
-function moveProgress({ progress, blocked, way_out: advice = "", idle_s: idle = 0 }) {
+function moveProgress({ progress, blocked, way_out: advice = "", idle_s: idle = 0, warming_s: warming }) {
+  if (warming !== undefined && !blocked) return `Warming up for ${warming}s`;
   const obstacle = blocked && inline(badge("bad", words(blocked)), h("span", {}, prose(advice)));
   if (blocked === "losing") return [copyBar(progress), h("p", { class: "obstacle" }, obstacle)];
   return obstacle || inline(copyBar(progress), idle >= IDLE_SHOWN_S && badge("warn", `no progress for ${idle}s`));
@@ -39,18 +40,18 @@ const rateLimit = ({ to, max_copy_rate: rate = 0 }) =>
 const moveTable = (rows) => table(rows, [
   { title: "Partition", style: "name", cell: partitionLink },
   { title: "From", style: "wide", cell: (move) => (move.kind === "add" ? muted("new replica") : memberLink(move.from)) },
-  { title: "To", style: "target", cell: (move) => memberLink(move.to) },
-  { title: "Cause", cell: (move) => (move.cause ? words(move.cause) : muted("unknown")) },
+  { title: "To", style: "wide", cell: (move) => memberLink(move.to) },
+  { title: "Cause", style: "wide", cell: (move) => (move.cause ? words(move.cause) : muted("unknown")) },
   { title: "Progress", style: "text progress", cell: (move) => [moveProgress(move), rateLimit(move)] },
   { title: "", style: "action", cell: (move) => actionButton(abortMove(move)) },
-], "No moves in flight");
+], "No moves in flight", (move) => `${move.topic}/${move.partition} ${move.to}`);
 
 /** @param {number} moves @param {number} size 0 if brokers report none */
 const backlog = (moves, size) => (size ? `${count(moves)} (${bytes(size)})` : count(moves));
 
 /** @param {number} [seconds] */
 function timeLeft(seconds) {
-  if (seconds === undefined) return muted("Unknown: no recent progress");
+  if (seconds === undefined) return muted("Unknown");
   if (seconds === 0) return undefined;
   if (seconds < 100) return `About ${plural(seconds, "second")}`;
   if (seconds < 6000) return `About ${plural(Math.round(seconds / 60), "minute")}`;
@@ -72,10 +73,11 @@ function queueFacts(queue) {
 }
 
 /** @param {Api.Member} m */
-export function drainProgress({ drain: d, replicas, decommission_blocked: blocked }) {
+export function drainProgress({ drain: d, kind, replicas, decommission_blocked: blocked }) {
   const [total, left] = [d?.replicas_total ?? replicas, d?.replicas_left ?? replicas];
   const data = d?.bytes_left === undefined ? "" : `, ${bytes(d.bytes_left)} left`;
-  return bar(total - left, total, `${count(total - left)} of ${plural(total, "replica")} moved${data}`,
+  const noun = kind === "worker" ? "shard" : "replica";
+  return bar(total - left, total, `${count(total - left)} of ${plural(total, noun)} moved${data}`,
     blocked?.length ? "bad" : "plain");
 }
 
@@ -86,7 +88,7 @@ const drainTable = (members) => table(members.filter((m) => m.draining).sort((a,
     h("p", { class: "obstacle" }, badge("bad", "blocked"), " ", prose(b.message)))] },
   { title: "Moves", style: "number wide", cell: (m) => count(m.outbound_moves) },
   { title: "", style: "action", cell: (m) => actionButton(drain(m)) },
-], "No member is draining");
+], "No member is draining", (m) => m.id);
 
 export function movesView() {
   /** @type {import("./api.js").Page<Api.Move>} */
@@ -96,7 +98,7 @@ export function movesView() {
   const totals = useSummary().data;
   const paused = useStatus().data?.paused;
   const brake = paused?.find(({ kind }) => kind === "rebalance");
-  const queue = moves.data?.body.queue; // A leader older than 0.7.0 sends none.
+  const queue = moves.data?.body.queue;
   return [
     heading("Moves", actionButton(paused && pause("rebalance", Boolean(brake))),
       actionButton(Boolean(moves.data?.rows.length) && abortAllMoves)),

@@ -8,7 +8,7 @@ import { FILTERS } from "./partitions.js";
 import { href } from "./route.js";
 import { FIRST_TOPIC_HINT, topicsView } from "./topics.js";
 import {
-  badge, bar, card, empty, failure, HEALTH_TONES, inline, link, loaded, memberLink, muted, prose, table,
+  badge, bar, card, empty, HEALTH_TONES, inline, link, loaded, memberLink, muted, prose, table,
 } from "./widgets.js";
 
 const GROUPS_SHOWN = 8;
@@ -23,7 +23,8 @@ function detailsUrl({ code, server }) {
   if (["move_stalled", "move_losing", "moves_held", "endless_moves"].includes(code)) return href(["moves"]);
   if (code === "protection_lost") return href(["map"]);
   if (code === "paused" || code.startsWith("policy_")) return href(["policies"]);
-  return server && href(["members", server]);
+  // Any other reason's `server` only reports it.
+  return ["server_down", "server_behind"].includes(code) && server && href(["members", server]);
 }
 
 /** Conditions that are worth knowing and do not affect health. @returns {Api.Health["reasons"]} */
@@ -43,7 +44,8 @@ function verdict({ status, quorum, reasons }) {
       : "No quorum")),
     h("ul", {}, [...reasons, ...notices()].map((reason) => {
       const url = detailsUrl(reason);
-      return h("li", {}, badge(HEALTH_TONES[reason.severity], words(reason.code)), h("span", {}, prose(reason.message)),
+      return h("li", { "data-key": reason.code },
+        badge(HEALTH_TONES[reason.severity], words(reason.code)), h("span", {}, prose(reason.message)),
         url && h("a", { href: url, "aria-label": `Details: ${words(reason.code)}` }, "Details"));
     })));
 }
@@ -96,14 +98,15 @@ function serverTable({ servers, leader }) {
     { title: "Server", cell: (s) => memberLink(s.id) },
     { title: "Role", cell: (s) => (s.id === leader ? h("b", {}, "leader") : s.voter ? "voter" : "learner") },
     { title: "State", cell: (s) => badge(HEALTH_TONES[s.state], s.state) },
-    { title: "Lag", style: "number", cell: (s) => count(leader ? details.get(s.id)?.lag : null) },
+    { title: "Lag in entries", style: "number", cell: (s) => count(leader ? details.get(s.id)?.lag : null) },
     { title: "Version", style: "wide", cell: (s) => details.get(s.id)?.build || UNKNOWN },
   ]);
 }
 
 export function overviewView() {
   const health = useHealth();
-  if (health.error?.status === 403) return [failure(health, "health, members, moves and policies"), topicsView()];
+  if (health.error?.status === 403) return topicsView();
+  if (!health.data && !health.error) return loaded(health, "the cluster's health", verdict);
   const tag = useSiteTag();
   const summary = useSummary(tag);
   const term = useStatus().data?.term;

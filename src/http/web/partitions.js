@@ -1,8 +1,11 @@
 // Lists of partitions, and one partition with its replicas and the reason for its state.
 
-import { use, usePage, useSummary } from "./api.js";
+import { mayObserve } from "./access.js";
+import { restart } from "./actions.js";
+import { use, usePage } from "./api.js";
 import { recentDecisions } from "./decisions.js";
-import { h } from "./dom.js";
+import { actionButton } from "./dialog.js";
+import { h, keyed } from "./dom.js";
 import { count, UNKNOWN, words } from "./format.js";
 import { currentQuery, href } from "./route.js";
 import {
@@ -16,26 +19,24 @@ export const FILTERS = {
   unplaced: "Unplaced",
 };
 
-/** @param {string} id */
-export const isKnownDown = (id) => Boolean(useSummary().data?.down.includes(id));
-
 /** An unreplicated partition has its owner and, during a move, its target. @param {Api.Assignment} a */
 function replicasOf(a) {
   /** @type {Api.Replica[]} */
   const own = [{ id: a.owner_id, in_sync: true }, { id: a.target_id ?? "", in_sync: false, coming: true }];
-  return a.replicas ?? own.filter((replica) => replica.id);
+  return (a.replicas ?? own).filter(({ id }) => id).map((r) => ({ ...r, isDown: a.down?.includes(r.id) }));
 }
 
 /** @param {Api.Replica} replica @returns {[Tone, string]} */
-function replicaState({ id, in_sync: inSync, coming }) {
-  if (isKnownDown(id)) return ["bad", "down"];
+function replicaState({ isDown, in_sync: inSync, coming }) {
+  if (isDown) return ["bad", "down"];
   return inSync ? ["good", "in sync"] : coming ? ["info", "copying"] : ["warn", "out of sync"];
 }
 
 /** @param {Api.Replica} replica */
 function replicaBadge(replica) {
   const [tone, text] = replicaState(replica);
-  return tone === "good" ? badge("plain", memberLink(replica.id)) : badge(tone, [memberLink(replica.id), ` ${text}`]);
+  const name = memberLink(replica.id);
+  return keyed(replica.id, tone === "good" ? badge("plain", name) : badge(tone, [name, ` ${text}`]));
 }
 
 /** @param {Api.Assignment} a */
@@ -50,27 +51,27 @@ export function partitionColumns(rows) {
     return [
       { title: "Shard", style: "name", cell: partitionLink },
       { title: "State", cell: stateBadges },
-      { title: "Worker", cell: (a) => memberLink(a.owner_id) },
+      { title: "Worker", style: "name", cell: (a) => memberLink(a.owner_id) },
     ];
   }
   return [
     { title: "Partition", style: "name", cell: partitionLink },
     { title: "State", cell: stateBadges },
-    { title: "Leader", cell: (a) => memberLink(a.owner_id) },
+    { title: "Leader", style: "name", cell: (a) => memberLink(a.owner_id) },
     { title: "Replicas", style: "wide",
       cell: (a) => (a.stateless ? muted("stateless") : inline(replicasOf(a).map(replicaBadge))) },
   ];
 }
 
 /** @param {Query} filter */
-export function partitionList(filter) {
+export function partitionList(filter, noun = "partitions") {
   /** @type {import("./api.js").Page<Api.Assignment>} */
   const page = usePage(["assignments"], { ...filter, page_token: currentQuery().after });
-  return loaded(page, "the partitions", ({ rows, next }) => [
+  return loaded(page, `the ${noun}`, ({ rows, next }) => [
     table(rows, [
       ...partitionColumns(rows),
       { title: "Why", style: "wide", cell: (a) => link(href(["topics", a.topic, a.partition]), "Explain") },
-    ], next ? "No matching partitions on this page" : "No matching partitions"),
+    ], `No matching ${noun}${next ? " on this page" : ""}`),
     pager(next),
   ]);
 }
@@ -91,18 +92,9 @@ export function partitionsView() {
  */
 export function reasonOf(why) {
   if (!why?.reason) return undefined;
-  // A leader older than 0.7.0 sends no decision_kind.
-  const isMarked = why.decision_kind ? why.decision_kind === "failover" : why.reason.startsWith("at its last change");
-  const isPast = why.code === "placed" && why.decision_id && !isMarked;
+  const isPast = why.code === "placed" && why.decision_id && why.decision_kind !== "failover";
   return isPast ? [muted("at its last change: "), ...prose(why.reason)] : prose(why.reason);
 }
-
-/**
- * The goal that evens out the counts is named `replicas`, which a shard does not have.
- * @param {Api.Assignment} a @param {string} [message]
- */
-const lastChange = (a, message) =>
-  (a.stateless ? message?.replace(/ for: replicas$/, " to even out the numbers of shards") : message);
 
 /** @param {Api.Assignment} a @param {Api.Why} why */
 const explanation = (a, why) => h("div", { class: "stacked" }, facts({
@@ -112,19 +104,19 @@ const explanation = (a, why) => h("div", { class: "stacked" }, facts({
     && inline(why.waiting_move.cause && badge("info", words(why.waiting_move.cause)), why.waiting_move.reason),
   Next: prose(why.next),
   Since: time(why.since),
-  "Last change": lastChange(a, why.last_change?.message),
+  "Last change": why.last_change?.message,
   Breaks: why.violations?.map((v) => `${v.goal}: ${v.message}`).join("; "),
-  Decision: why.decision_id && link(href(["decisions", why.decision_id]), why.decision_id),
+  Decision: why.decision_id && mayObserve() && link(href(["decisions", why.decision_id]), why.decision_id),
 }));
 
 /**
  * Brokers report a log end only when the protocol needs it, so that of any other replica can be arbitrarily old.
  * @param {Api.Replica} replica
  */
-const hasUsefulLogEnd = ({ id, in_sync: inSync, leo }) => !inSync && leo !== undefined && !isKnownDown(id);
+const hasUsefulLogEnd = ({ isDown, in_sync: inSync, leo }) => !inSync && leo !== undefined && !isDown;
 
 /** @type {import("./widgets.js").Column<Api.Replica>} */
-const LOG_END = { title: "Last reported log end", style: "number", cell: (r) => count(hasUsefulLogEnd(r) ? r.leo : null) };
+const LOG_END = { title: "Last reported end offset", style: "number", cell: (r) => count(hasUsefulLogEnd(r) ? r.leo : null) };
 
 /** @param {Api.Assignment} a */
 const replicasCard = (a) => card("Replicas", table(replicasOf(a), [
@@ -150,12 +142,20 @@ function partitionDetails(a) {
   ];
 }
 
+/**
+ * A name sorts first among those that start with it. Unlike the topic's own route, this lists no partitions.
+ * @param {string} name @returns {import("./api.js").Resource<{topics: Api.Topic[]}>}
+ */
+export const useTopics = (name) => use(["topics"], { prefix: name, limit: 1, detail: true });
+
 /** @param {string} topic @param {string} partition */
 export function partitionView(topic, partition) {
   /** @type {import("./api.js").Resource<Api.Assignment>} */
   const assignment = use(["topics", topic, "partitions", partition], {}, { leader: "preferred" });
+  const record = assignment.data?.stateless && useTopics(topic).data?.topics.find((t) => t.name === topic);
   return [
-    heading([muted(assignment.data?.stateless ? "Shard " : "Partition "), topicLink(topic), `/${partition}`]),
+    heading([muted(assignment.data?.stateless ? "Shard " : "Partition "), topicLink(topic), `/${partition}`],
+      actionButton(record && !record.stopped && restart(record, Number(partition)))),
     loaded(assignment, "this topic", partitionDetails, TOPIC_GRANT),
   ];
 }

@@ -5,7 +5,7 @@ import { intentTable } from "./decisions.js";
 import { h } from "./dom.js";
 import { bytes, count, plural, words } from "./format.js";
 import { placementMaps, simulationMaps } from "./preview-map.js";
-import { codeBlock, facts, loaded, notice } from "./widgets.js";
+import { codeBlock, facts, loaded, notice, pairs } from "./widgets.js";
 
 const INTENTS_SHOWN = 100;
 
@@ -16,7 +16,7 @@ function conclusion({ quorum, converged, passes, reason, summary }) {
   return notice("warn", `Partial result: stopped after pass ${count(passes)}. \`veena simulate\` has no time limit.`);
 }
 
-/** A report from an older command has no violations. @param {Api.Simulation} report @param {string} noun */
+/** @param {Api.Simulation} report @param {string} noun */
 function violations({ before: { violations: before = [] }, after: { violations: after = [] } }, noun) {
   const goals = new Set([...after, ...before].map((v) => v.goal));
   return [...goals].map((goal) => {
@@ -47,7 +47,8 @@ function heldMoves(held) {
 /** Returns the effect of a change in a few lines, for a confirmation. @param {Api.Simulation} report */
 export function effectLines(report) {
   const amount = `${plural(countMoves(report), "move")}, ${plural(report.leader_changes, "leader change")}`;
-  return [`Brokers: ${report.converged ? "" : "at least "}${amount}`,
+  const hasOnlyShards = report.after.members.every((m) => m.replicas === 0) && report.workers;
+  return [...hasOnlyShards ? [] : [`Brokers: ${report.converged ? "" : "at least "}${amount}`],
     ...report.held ? [heldLine(report.held)] : [], ...(report.workers ?? []).map(workerMoves)];
 }
 
@@ -80,6 +81,8 @@ export function simulationResult(report) {
       "Leader changes": count(report.leader_changes), Offline: change("offline"),
       "Under-replicated": change("under_replicated"), "Rack violations": change("site_violations"),
     }),
+    report.added_tags && h("div", { class: "stacked" },
+      facts(Object.fromEntries(Object.entries(report.added_tags).map(([id, tags]) => [id, pairs(tags)])))),
     violations(report, "Partitions"),
     simulationMaps(report, "broker", siteTag),
     moves > 0 && h("details", {}, h("summary", {}, plural(moves, "move")), intentTable(listed, moves - listed.length)),
@@ -91,13 +94,19 @@ export function simulationResult(report) {
   ];
 }
 
-/** @param {Api.Trial} trial @param {Api.Trial} [active] the same placement by the active policy */
-export function trialResult(trial, active) {
+/** A policy that decides on a request may return a text with either verdict. @param {Api.Trial} trial */
+const verdict = ({ refused, reason }) => (refused.length
+  ? notice("warn", `It would be refused: ${reason || "no reason given"}`) : notice("info", "It would be accepted."));
+
+/** @param {string} subject @param {Api.Trial} trial @param {Api.Trial} [active] the same placement by the active policy */
+export function trialResult(subject, trial, active) {
   const intents = [...trial.refused.map(({ intent, code }) => ({ ...intent, code })), ...trial.intents];
+  const logs = trial.logs.length > 0 && codeBlock(trial.logs.join("\n"));
+  if (subject === "request" || subject === "new") return [verdict(trial), logs];
   return [
     notice("info", `Nothing was changed. Result: ${trial.summary || trial.reason || "no reason given"}`),
     active && loaded(use(["map"]), "the map", (map) => placementMaps([active, trial], map)),
     intentTable(intents.slice(0, INTENTS_SHOWN), intents.length - INTENTS_SHOWN),
-    trial.logs.length > 0 && codeBlock(trial.logs.join("\n")),
+    logs,
   ];
 }

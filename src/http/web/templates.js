@@ -1,5 +1,5 @@
-// What the editor opens in place of a built-in policy that is extended with `with`. As they stand, the templates
-// change no decision.
+// What the editor opens in place of a built-in policy that is extended with `with`, or of a policy that is not set. As
+// they stand, the templates change no decision.
 
 /** @type {Record<string, string | undefined>} by policy kind */
 export const TEMPLATES = {
@@ -23,6 +23,14 @@ return require("shipped.rebalance").with{
   -- Return false, and a reason, to make the move wait.
   may_start = function(plan, move)
     return true -- such as os.date("!*t", plan.now).hour < 6
+  end,
+}
+`,
+  admission: `--!veena 2
+return {
+  -- Return false, and a reason, to refuse the request.
+  admit = function(cluster, request)
+    return true -- such as request.op ~= "topic.delete", "topics may not be deleted"
   end,
 }
 `,

@@ -1,32 +1,26 @@
 // The topic list with its search, and one topic with its partitions.
 
+import { isAdmin, mayObserve } from "./access.js";
+import { restart, stopOrStart } from "./actions.js";
 import { PAGE_SIZE, use, useHealth, usePage } from "./api.js";
 import { recentDecisions } from "./decisions.js";
-import { bytes, cores, count, duration, UNKNOWN } from "./format.js";
-import { areShards, partitionColumns, reasonOf, TOPIC_GRANT } from "./partitions.js";
+import { actionButton } from "./dialog.js";
+import { bytes, cores, count, duration, UNKNOWN, words } from "./format.js";
+import { areShards, partitionColumns, reasonOf, TOPIC_GRANT, useTopics } from "./partitions.js";
 import { currentQuery, href } from "./route.js";
 import {
-  badge, card, facts, failure, heading, inline, link, loaded, muted, pager, pairs, reported, searchBox, table,
-  topicLink,
+  badge, card, facts, failure, heading, inline, LEVEL_TONES, link, loaded, muted, pager, pairs, reported, searchBox,
+  table, topicLink,
 } from "./widgets.js";
 
-const FILTERED_POLL_MS = 30000; // With a search or few grants, the server may skip many topics to fill a page.
 export const FIRST_TOPIC_HINT = "No topics yet. Create one with `veena topics create orders`.";
 
-/** @type {[keyof Api.Topic["partition_counts"], Tone, string][]} */
-const CONDITIONS = [
-  ["offline", "bad", "offline"],
-  ["below_min_in_sync", "bad", "below minimum"],
-  ["under_replicated", "warn", "under-replicated"],
-  ["unplaced", "warn", "unplaced"],
-  ["moving", "info", "moving"],
-];
-
 /** @param {Api.Topic} topic */
-function healthBadges({ partition_counts: counts }) {
-  const found = CONDITIONS.filter(([key]) => counts[key] > 0);
+function healthBadges({ condition_counts: counts }) {
+  const found = counts.filter(({ condition }) => condition.state !== "online");
   if (!found.length) return badge("good", "healthy");
-  return inline(found.map(([key, tone, text]) => badge(tone, `${count(counts[key])} ${text}`)));
+  return inline(found.map(({ condition: { level, state }, partitions }) =>
+    badge(LEVEL_TONES[level], `${count(partitions)} ${words(state)}`)));
 }
 
 /** @param {Api.Topic} topic */
@@ -48,9 +42,8 @@ function noTopicsText(incomplete) {
 
 export function topicsView() {
   const { q, after } = currentQuery();
-  const options = q || useHealth().error?.status === 403 ? { pollMs: FILTERED_POLL_MS } : {};
   /** @type {import("./api.js").Page<Api.Topic>} */
-  const page = usePage(["topics"], { search: q?.trim(), detail: true, page_token: after }, options);
+  const page = usePage(["topics"], { search: q?.trim(), detail: true, page_token: after });
   return [
     heading("Topics", searchBox("q", "Search topics")),
     card(null, loaded(page, "the topics", ({ rows, next }) => [
@@ -75,11 +68,27 @@ const storageFacts = (t) => ({
   Retention: retention(t),
 });
 
+/** @param {string} name */
+function lastRestart(name) {
+  /** @type {import("./api.js").Resource<Api.Restart>} */
+  const { data } = use(["topics", name, "restart"]);
+  if (!data || data.state === "none") return undefined;
+  const progress = `${data.restarted} of ${data.last - data.first + 1} restarted`;
+  if (data.failure) return inline([badge("bad", "failed"), `${progress}; ${data.failure}`]);
+  return inline([badge(data.state === "done" ? "good" : "info", data.state), progress]);
+}
+
+/** A grant on a topic need not cover its parent or its children. @param {string} name */
+const relativeLink = (name) =>
+  (mayObserve() || useTopics(name).data?.topics.some((t) => t.name === name) ? topicLink(name) : muted(name));
+
 /** @param {Api.Topic} t */
 const topicFacts = (t) => facts({
   Health: healthBadges(t), ...t.stateless ? { Shards: count(t.partitions), Stateless: "yes" } : storageFacts(t),
+  "Last restart": t.stateless && lastRestart(t.name),
   "Owning user": t.owner, Id: t.id, Labels: pairs(t.labels),
-  Parent: t.parent && topicLink(t.parent), Children: Boolean(t.children?.length) && inline(t.children?.map(topicLink)),
+  Parent: t.parent && relativeLink(t.parent),
+  Children: Boolean(t.children?.length) && inline(t.children?.map(relativeLink)),
 });
 
 /**
@@ -101,9 +110,7 @@ function loadColumns(name, rows, statsOf) {
 
 /** @param {string} name @param {Api.Assignment[]} rows @param {{first: number, limit: number}} range */
 function topicDetails(name, rows, range) {
-  // A name sorts first among those that start with it. Unlike the topic's own route, this lists no partitions.
-  /** @type {import("./api.js").Resource<{topics: Api.Topic[]}>} */
-  const list = use(["topics"], { prefix: name, limit: 1, detail: true });
+  const list = useTopics(name);
   /** @type {import("./api.js").Resource<{partitions: Api.Why[]}>} */
   const why = use(["why", "topics", name], range, { leader: "required" });
   /** @type {import("./api.js").Resource<{partitions: {stats?: Api.Stats}[]}>} */
@@ -121,7 +128,7 @@ function topicDetails(name, rows, range) {
         ...loadColumns(name, rows, statsOf),
         { title: "Why", style: "text wide",
           cell: (a) => reasonOf(why.data?.partitions[a.partition - range.first]) ?? UNKNOWN },
-      ], "No partitions on this page"),
+      ], "None on this page"),
       pager(topic && next < topic.partitions && next),
     ]),
     recentDecisions({ topic: name }),
@@ -131,8 +138,12 @@ function topicDetails(name, rows, range) {
 /** @param {string} name */
 export function topicView(name) {
   const range = { first: Number(currentQuery().after) || 0, limit: PAGE_SIZE };
+  const topic = useTopics(name).data?.topics.find((t) => t.name === name && t.stateless);
   return [
-    heading([muted("Topic "), name], link(href(["log"], { topic: name }), "Change log")),
+    heading([muted("Topic "), name], [
+      actionButton(topic && !topic.stopped && restart(topic)), actionButton(topic && stopOrStart(topic)),
+      isAdmin() && link(href(["log"], { topic: name }), "Change log"),
+    ]),
     loaded(use(["topics", name, "assignments"], range), "this topic",
       ({ assignments }) => topicDetails(name, assignments, range), TOPIC_GRANT),
   ];

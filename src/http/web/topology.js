@@ -4,7 +4,7 @@
 // Every state has a symbol as well as a colour.
 
 import { h } from "./dom.js";
-import { bytes, count, natural, plural, words } from "./format.js";
+import { count, figure, natural, plural, words } from "./format.js";
 import { badge, conditionBadge, inline, LEVEL_TONES, link, muted } from "./widgets.js";
 
 const ROWS_MAX = 60; // With more members, each is a tile.
@@ -17,6 +17,7 @@ const LINES_MAX = 3;
  * @property {boolean} leads
  * @property {string} [name] such as "orders/3"
  * @property {string} [note]
+ * @property {string} [shardState] in place of a replica's role and state
  * @property {string} [url]
  * @property {number} [load]
  * @property {boolean} [chosen] whether it belongs to the chosen topic
@@ -47,7 +48,7 @@ const sum = (items, value) => items.reduce((total, item) => total + value(item),
 /** @param {string} metric @param {number} [load] */
 function describeLoad(metric, load) {
   if (metric === "replicas" || load === undefined) return "";
-  return metric === "bytes" ? bytes(load) : `${count(load)} ${metric}`;
+  return metric === "bytes" ? figure(metric, load) : `${words(metric)} ${figure(metric, load)}`;
 }
 
 /** @param {(string | false | undefined | 0)[]} parts */
@@ -83,12 +84,13 @@ function makeScale(nodes, options) {
 function drawCell(cell, scale) {
   const { symbol, text } = REPLICA_STATES[cell.state];
   const share = Math.min(1, ((cell.load ?? scale.usualLoad) / scale.maxCellLoad) * scale.lines);
-  const title = joined(cell.name, cell.leads && "leader", text, describeLoad(scale.metric, cell.load), cell.note);
+  const role = cell.shardState ?? joined(cell.leads && "leader", text);
+  const title = joined(cell.name, role, describeLoad(scale.metric, cell.load), cell.note);
   const classes = ["cell", cell.state, cell.leads && "leads", scale.topic && (cell.chosen ? "chosen" : "faded")];
   const letters = cell.name ? cell.name.length + (symbol ? 3 : 1) : 0; // with the symbol and the padding
   return h(cell.url ? "a" : "span", {
     class: classes.filter(Boolean).join(" "), style: `--share: ${share.toFixed(4)}; --letters: ${letters};`,
-    href: cell.url, title, "aria-label": cell.url && title,
+    href: cell.url, title, "aria-label": cell.url && title, "data-key": cell.name,
   }, symbol && h("b", {}, symbol), cell.name && drawName(cell.name));
 }
 
@@ -108,7 +110,7 @@ function drawRow(node, scale) {
   const { id, kind, condition, arriving, leaving, chosen, cells = [] } = node;
   const isSummary = cells.length < node.replicas;
   const named = cells.filter((cell) => cell.name).length;
-  return h("li", { class: `node ${LEVEL_TONES[condition.level]}`, "data-member": id },
+  return h("li", { class: `node ${LEVEL_TONES[condition.level]}`, "data-member": id, "data-key": id },
     h("div", { class: "node-head" },
       inline(h("b", {}, node.url ? link(node.url, id) : id), kind !== "broker" && muted(kind),
         condition.level !== "ok" && conditionBadge(condition),
@@ -141,7 +143,7 @@ function drawTile(node, scale) {
   const classes = ["member-tile", tone, node.kind, scale.topic && (chosen ? "chosen" : "faded")];
   return h(node.url ? "a" : "span", {
     class: classes.filter(Boolean).join(" "), style: fillStyle(node, scale), href: node.url, title,
-    "aria-label": node.url && title, "data-member": id,
+    "aria-label": node.url && title, "data-member": id, "data-key": id,
   }, tileSymbol(node));
 }
 
@@ -157,7 +159,7 @@ function drawSite(title, nodes, isFull, body) {
     const members = nodes.filter((node) => node.kind === kind).length;
     return members > 0 && plural(members, kind);
   });
-  return h("section", { class: "site" },
+  return h("section", { class: "site", "data-key": title },
     h("div", { class: "site-head" },
       inline(h("h2", {}, title), down > 0 && badge("bad", `${count(down)} down`), isFull && badge("warn", "full")),
       muted(joined(...kinds))),
@@ -200,12 +202,11 @@ export function legend(nodes, metric) {
       item("member-tile info", "i", "gets no new partitions"),
       nodes.some((node) => node.load === undefined) && item("member-tile plain", "?", "no report"));
   }
-  /** @param {[string, {symbol: string, text: string}][]} states */
-  const items = (states) => states.map(([state, { symbol, text }]) => symbol && item(`cell ${state}`, symbol, text));
-  if (nodes.every(isWorker)) {
-    return h("p", { class: "legend" }, item("cell in_sync leads", "", "shard"),
-      items(Object.entries(REPLICA_STATES).filter(([state]) => state !== "behind")));
-  }
-  return h("p", { class: "legend" }, item("cell in_sync leads", "", "leader"), item("cell in_sync", "", "follower"),
-    items(Object.entries(REPLICA_STATES)));
+  const hasStarting = nodes.some(({ cells }) => cells?.some((cell) => cell.shardState === "starting"));
+  const hasBrokers = !nodes.every(isWorker);
+  const states = Object.entries(REPLICA_STATES).filter(([state]) => hasBrokers || state !== "behind");
+  return h("p", { class: "legend" }, item("cell in_sync leads", "", hasBrokers ? "leader" : "shard"),
+    hasBrokers && item("cell in_sync", "", "follower"),
+    states.map(([state, { symbol, text }]) => symbol && item(`cell ${state}`, symbol, text)),
+    hasStarting && item("cell arriving leads", "↓", "shard starting"));
 }

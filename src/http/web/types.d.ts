@@ -7,6 +7,9 @@ type Tone = "good" | "warn" | "bad" | "info" | "plain";
 declare namespace Api {
   type Stats = Record<string, number | undefined>;
   type Params = Record<string, unknown>;
+  interface Parameters {
+    params: Params; defaults: Params; origins?: Record<string, string>; belongs_to?: Record<string, string>;
+  }
   type Shortage = "offline" | "under_replicated" | "below_min_in_sync";
   type ReplicaState = "in_sync" | "behind" | "down" | "arriving" | "leaving";
 
@@ -17,7 +20,7 @@ declare namespace Api {
   }
   interface MapPartition {
     topic: string; partition: number; leader: string; condition: Condition; replicas: Record<string, ReplicaState>;
-    stats?: Stats;
+    stats?: Stats; stateless?: boolean;
   }
   interface ClusterMap {
     site_tag: string; members: MapMember[]; complete: boolean; partitions: MapPartition[]; full_sites?: string[];
@@ -29,7 +32,7 @@ declare namespace Api {
     leader: string;
     reasons: { code: string; severity: "critical" | "degraded" | "notice"; message: string; server?: string }[];
     quorum: { available: boolean; voters: number; healthy_voters: number; fault_tolerance: number };
-    servers: { id: string; voter: boolean; http_addr: string; state: "healthy" | "behind" | "down" | "unknown" }[];
+    servers: { id: string; voter: boolean; http_addr: string; state: "healthy" | "behind" | "down" }[];
     partitions: Record<Shortage, number | null>;
   }
   interface Status {
@@ -53,24 +56,26 @@ declare namespace Api {
   }
   interface Warning { code: string; message: string; advisory?: boolean }
   interface HasWarnings { warnings?: string[]; warning_details?: Warning[] }
-  interface SideEffects {
-    moves: { topic: string; partition: number; from?: string; to: string }[]; move_count: number; complete: boolean;
-  }
+  interface Reason { code: string; message: string }
   interface DryRun {
-    would: boolean; intents: HasWarnings[]; reasons: { message: string }[]; warnings?: string[];
-    replicas?: number; bytes?: number;
+    would: boolean; intents: (HasWarnings & { settings?: Params })[]; reasons: Reason[]; predictions?: Reason[];
+    warnings?: string[]; bytes?: number;
+  }
+
+  interface Restart {
+    state: "none" | "restarting" | "done" | "failed"; first: number; last: number; restarted: number; failure?: string;
   }
 
   interface Topic {
     name: string; id?: string; partitions: number; replicas?: number; min_in_sync?: number; retention_ms?: number;
-    min_in_sync_wanted?: number; stateless?: boolean;
+    min_in_sync_wanted?: number; stateless?: boolean; stopped?: boolean;
     owner?: string; parent?: string; children?: string[]; labels?: Record<string, string>;
-    partition_counts: Record<Shortage | "unplaced" | "moving", number>;
+    condition_counts: { condition: Condition; partitions: number }[];
   }
-  interface Replica { id: string; in_sync: boolean; coming?: boolean; replaces?: string; leo?: number }
+  interface Replica { id: string; in_sync: boolean; coming?: boolean; replaces?: string; leo?: number; isDown?: boolean }
   interface Assignment {
     topic: string; partition: number; state: string; owner_id: string; target_id?: string; pinned?: boolean;
-    leader_epoch?: number; replicas?: Replica[]; condition?: Condition; stateless?: boolean;
+    leader_epoch?: number; replicas?: Replica[]; condition?: Condition; stateless?: boolean; down?: string[];
   }
   interface Why {
     partition: number; code: string; reason: string; next: string; since?: number; decision_id?: string;
@@ -86,7 +91,7 @@ declare namespace Api {
   }
   interface Move {
     topic: string; partition: number; from: string; to: string; blocked?: string; way_out?: string;
-    kind?: "owner" | "replace" | "add"; idle_s?: number; cause?: string; max_copy_rate?: number;
+    kind?: "owner" | "replace" | "add"; idle_s?: number; warming_s?: number; cause?: string; max_copy_rate?: number;
     progress?: {
       phase: string; copied_bytes: number; total_bytes: number; copied_records?: number; total_records?: number;
       remaining_bytes?: number;
@@ -100,7 +105,7 @@ declare namespace Api {
 
   interface Intent {
     topic?: string; partition?: number; member?: string; from?: string; to?: string; leader?: string;
-    replicas?: string[]; abort?: boolean; dead?: boolean; remove?: boolean;
+    replicas?: string[]; abort?: boolean; dead?: boolean; remove?: boolean; measure?: string; owner?: string;
     reason?: string; outcome?: string; code?: string;
   }
   interface Decision {
@@ -111,15 +116,17 @@ declare namespace Api {
   interface Pause { kind: string; paused: boolean; reason?: string; author?: string }
   interface Version {
     version: number; source: string; author?: string; at?: number; note?: string; params?: Params; lib?: string[];
+    copy_of?: number;
   }
   interface Policy extends Version {
-    kind: string; state: string; sha256: string; engine?: string; fault?: { message: string; traceback?: string };
+    kind: string; state: string; sha256: string; fault?: { message: string; traceback?: string };
   }
   interface Policies { kinds: string[]; policies: Policy[]; subjects?: Record<string, string> }
   interface Trial {
     intents: Intent[]; refused: { intent?: Intent; code: string }[]; logs: string[]; reason?: string;
     warnings?: string[]; simulation?: Simulation; fault_trial?: FaultTrial; summary?: string;
-    warning_details?: Warning[];
+    warning_details?: Warning[]; side_effects?: { effects: Reason[] };
+    check?: { clusters: number; complete: boolean; failure?: string };
   }
   interface FaultTrial { members: Record<"member" | "silent" | "slow" | "crashed" | "stopped", string>[]; untried: number }
   interface MemberScore { id: string; site?: string; state: string; replicas: number; leaders: number; bytes: number }
@@ -131,7 +138,7 @@ declare namespace Api {
     before: Score; after: Score; moves: Intent[]; move_count?: number; bytes: number; unsized_moves: number;
     leader_changes: number; converged: boolean; quorum: boolean; passes: number; reason: string;
     refused: Record<string, number>; workers?: (Simulation & { topics: string[] })[]; summary?: string;
-    held?: HeldMoves;
+    held?: HeldMoves; added_tags?: Record<string, Record<string, string>>;
   }
   interface HeldMoves { moves: Intent[]; move_count?: number; leader_changes: number; converged: boolean }
 }
@@ -141,7 +148,8 @@ declare namespace CodeMirror {
   type Line = object;
   type Factory = (parent: HTMLElement, options: object) => Editor;
   interface Editor {
-    getValue(): string; setValue(text: string): void; clearHistory(): void; lineCount(): number;
+    posFromIndex(index: number): object; replaceRange(text: string, from: object, to: object, origin: string): void;
+    getValue(): string; setCursor(line: number, ch: number): void; clearHistory(): void; lineCount(): number;
     getOption(name: string): unknown; setOption(name: string, value: unknown): void; refresh(): void;
     heightAtLine(line: number, mode: string): number; scrollTo(x: number, y: number): void;
     on(event: "change", handler: (editor: Editor, change: { origin?: string }) => unknown): void;

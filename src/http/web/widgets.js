@@ -1,11 +1,12 @@
 // The building blocks that the views share.
 
+import { mayOpen } from "./access.js";
 import { h } from "./dom.js";
 import { ago, count, natural, UNKNOWN, words } from "./format.js";
 import { currentQuery, href, hrefWith, setFilter } from "./route.js";
 
-/** @param {string} url @param {Child} text */
-export const link = (url, text) => h("a", { href: url }, text);
+/** Only the text, for a user who may not open the view. @param {string} url @param {Child} text */
+export const link = (url, text) => (mayOpen(url) ? h("a", { href: url }, text) : h("span", {}, text));
 
 /** @param {string} [id] */
 export const memberLink = (id) => (id ? link(href(["members", id]), id) : UNKNOWN);
@@ -60,7 +61,7 @@ export const time = (seconds) =>
 
 /** @param {Record<string, unknown>} map */
 export function pairs(map = {}) {
-  const items = Object.entries(map).map(([key, value]) =>
+  const items = Object.entries(map).sort(([a], [b]) => natural(a, b)).map(([key, value]) =>
     h("code", {}, `${key}=${typeof value === "string" ? value : JSON.stringify(value)}`));
   return items.length ? inline(items) : muted("none");
 }
@@ -123,7 +124,7 @@ export function pager(next, name = "after") {
 export function failure({ data, error, at = 0 }, what, grant = "the `observe` grant") {
   if (!error) return null;
   if (error.status === 403) return notice("plain", `You need ${grant} to see ${what}. Ask an administrator.`);
-  if (data === undefined) return notice("warn", `Cannot show ${what}: ${error.message}.`);
+  if (data === undefined) return notice(error.status === 404 ? "plain" : "warn", `Cannot show ${what}: ${error.message}.`);
   return notice("warn", `Stale: ${what} as of ${ago(Date.now() - at)}; ${error.message}.`);
 }
 
@@ -136,10 +137,11 @@ export function failure({ data, error, at = 0 }, what, grant = "the `observe` gr
  * @param {string} [grant]
  */
 export function loaded(resource, what, render, grant) {
-  const { data, error } = resource;
+  const { data, error, isOld, at = 0 } = resource;
   const loading = data === undefined && !error;
-  return h("div", { "aria-busy": loading && "true" }, failure(resource, what, grant),
-    data === undefined ? loading && empty("Loading…") : render(data));
+  return h("div", { "aria-busy": loading && "true", class: Boolean(error || isOld) && "stale" },
+    failure(resource, what, grant), data === undefined ? loading && empty("Loading…") : render(data),
+    isOld && !error && h("p", { class: "age muted" }, `As of ${ago(Date.now() - at)}`));
 }
 
 // ---- tables ----
@@ -150,7 +152,7 @@ export function loaded(resource, what, render, grant) {
  * @property {string} title
  * @property {(row: T) => Child} cell
  * @property {(row: T) => string | number | undefined} [sort] makes the column sortable
- * @property {string} [style] "number" aligns right, "text" wraps, and "wide" hides the column on a narrow screen
+ * @property {string} [style] "number" aligns right, "text" wraps, and "wide" goes below the row on a narrow screen
  */
 
 /**
@@ -180,13 +182,16 @@ function columnHeading({ title, sort, style }) {
 /**
  * @template T
  * @param {T[]} rows @param {Column<T>[]} columns @param {string} whenEmpty
+ * @param {(row: T) => string} [keyOf] identifies a row; by default, its first cell does
  */
-export function table(rows, columns, whenEmpty = "None") {
+export function table(rows, columns, whenEmpty = "None", keyOf = undefined) {
   if (!rows.length) return empty(whenEmpty);
   return h("div", { class: "scroll" }, h("table", {},
     h("thead", {}, h("tr", {}, columns.map(columnHeading))),
-    h("tbody", {}, rows.map((row) =>
-      h("tr", {}, columns.map(({ cell, style }) => h("td", { class: style }, cell(row))))))));
+    h("tbody", {}, rows.map((row) => {
+      const cells = columns.map(({ title, cell, style }) => h("td", { class: style, "data-title": title }, cell(row)));
+      return h("tr", { "data-key": keyOf?.(row) ?? cells[0].textContent }, cells);
+    }))));
 }
 
 const REPORT_FRESH_S = 60;

@@ -271,6 +271,7 @@ int node_open(const struct node_options *o, struct node **out, struct err *e)
 void node_attach_net(struct node *n, struct net_peers *net)
 {
 	n->net = net;
+	node_announce(n); /* Only this thread knows the lineage. */
 	node_links_start(n);
 }
 
@@ -365,6 +366,7 @@ void node_close(struct node *n)
 	entry_builder_fini(&n->builder);
 	arena_fini(&n->scratch);
 	node_gossip_fini(&n->gossip);
+	node_reach_fini(&n->reach);
 	free_queues(n);
 	arena_fini(&n->memory);
 	mem_free(n);

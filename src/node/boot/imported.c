@@ -193,6 +193,8 @@ static int adopt(struct node *n, struct snapfile_info *info, struct err *e)
 	node_snapshot_temp(n, temp);
 	int rc = take_identity(n, e);
 	if (rc == 0)
+		rc = node_lineage_store_origin(n, info->index, e);
+	if (rc == 0)
 		rc = place_state(n, info, e);
 	if (rc)
 		return rc;

@@ -1,130 +1,102 @@
-/* Keep a restored, recovered or imported server from serving beside a cluster that still runs.
+/* One rule for every start: Raft does not run until the server has looked for another cluster that it would compete
+ * with. Both clusters would accept the same tokens and grant leases, so every shard could have two owners. Only peers
+ * that have authenticated count, and a server that has found a leader is never stopped; it raises an alarm instead.
  *
- * Such a server is the only voter of a new cluster, and accepts the tokens of the old one. If the old cluster still has
- * a leader, both would grant leases, and every shard could have two owners. So Raft does not run until the server has
- * looked for a rival: another cluster that has a leader.
+ * A restored, recovered or imported server has never served, so it gives way. See is_rival for whom to.
  *
  *   CHECKING --no rival within rival_wait_ms--> NONE, and the server elects itself
  *            --a rival, and the marker is durable--> BLOCKED, in this and every later start
  *
- * Servers of different clusters refuse each other's links. While it checks, this server therefore leaves its cluster id
- * out of its hello, as an empty server does. Three things show a rival, and each needs an authenticated link:
+ * Any other server gives way only to a successor that has served; see is_successor.
  *
- *   - The hello of a server in --peers or --join says that it knows a leader.
- *   - A leader still counts this address as one of its servers, and sends it entries or heartbeats.
- *   - A leader responds to a request to join. This finds the releases whose hello does not mention the leader.
+ *   waiting --a leader of its own, every peer has responded, or PEER_WAIT_MS--> Raft runs
+ *           --a successor, and no leader of its own within PEER_WAIT_MS--> OBSOLETE, in this and every later start
+ *   Raft runs, and has found no leader yet --a successor--> waiting
+ *   OBSOLETE --a leader of its own--> Raft runs
  *
- * A block outlasts the evidence, because the rival may only be holding an election or be cut off for a moment. */
+ * Both markers outlast the evidence, because the other cluster may only be restarting or be cut off for a moment.
+ *
+ * Releases before 0.9.0 send no lineage, and refuse a server of another cluster before either has authenticated. While
+ * it checks, a restored server therefore hides its cluster id from them, as if it were empty. Before 0.8.0, the hello
+ * does not mention the leader either, so the server also asks to join, to which only a leader responds. */
 #include "node/boot/rival.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "base/fs.h"
-#include "base/mem.h"
-#include "fsm/recovery/recovery.h"
 #include "node/node_internal.h"
 
 #define ROUND_MS 500
-#define MARKER "blocked" /* one line: the rival's cluster id and the name of its server */
-#define MARKER_SIZE (HEX64_SIZE + RAFT_NAME_MAX + 2)
+#define PEER_WAIT_MS 1500 /* Peers redial within a second, and a leader's heartbeat follows. */
 
-/* The reason has no address, because callers without a login see it. */
+/* The reason has no address, because callers without a login see it. Any of these servers may have the only current
+ * data, so no advice destroys a file. */
 static void set_state(struct node *n, enum node_rival_state state)
 {
+	const struct node_marker *found = &n->rival.found;
 	char *const reason = n->status.rival_reason;
 	const size_t cap = sizeof(n->status.rival_reason);
 	n->rival.state = state;
+	n->rival.next_ms = n->now;
 	reason[0] = '\0';
+	/* The reason needs no login, so only the log names the peer. */
 	if (state == NODE_RIVAL_CHECKING)
-		snprintf(reason, cap, "%s has a restored state, and first checks that no other cluster is running",
-		         n->o.id);
+		snprintf(reason, cap,
+		         "this server has a restored state, and first checks that no other cluster is running");
 	else if (state == NODE_RIVAL_BLOCKED)
 		snprintf(
 		    reason, cap,
-		    "%s is blocked, because its restored state would start a second cluster: %s reported that cluster "
-		    "%016" PRIx64 " has a leader. To rejoin that cluster, restart this server with an empty data "
-		    "directory. If you have stopped that cluster for good, or want a separate copy, restart it once "
+		    "this server is blocked, because its restored state would start a second cluster: it has met a "
+		    "server of cluster %016" PRIx64
+		    ". To join that cluster, move this server's files aside, and restart "
+		    "it with an empty data directory. To replace that cluster, stop all of its servers, delete "
+		    "the file `blocked` in this data directory, and restart. For a separate copy, restart once "
 		    "with --allow-second-cluster",
-		    n->o.id, n->rival.server, n->rival.cluster_id);
-}
-
-/* ---- the marker ---- */
-
-int node_rival_write_marker(struct node *n, struct err *e)
-{
-	char line[MARKER_SIZE];
-	const int len = snprintf(line, sizeof(line), "%016" PRIx64 " %s\n", n->rival.cluster_id, n->rival.server);
-	return node_dir_replace_file(&n->dir, MARKER, line, (size_t)len, e);
-}
-
-/* ERR_NOTFOUND: there is none. Its contents serve only the message, so a damaged marker blocks like any other. */
-static int read_marker(struct node *n, const char *path, struct err *e)
-{
-	char line[MARKER_SIZE] = "";
-	char hex[HEX64_SIZE];
-	struct node_rival *r = &n->rival;
-	const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	if (fd < 0)
-		return errno == ENOENT ? ERR_NOTFOUND : fs_error(e, errno, "open", path);
-	const bool has_text = read(fd, line, sizeof(line) - 1) > 0;
-	close(fd);
-	if (!has_text || sscanf(line, "%16s %63s", hex, r->server) != 2 || !hex64_parse(str_of(hex), &r->cluster_id) ||
-	    !rule_member_id(str_of(r->server)))
-		snprintf(r->server, sizeof(r->server), "a peer");
-	return 0;
+		    found->number);
+	else if (state == NODE_RIVAL_OBSOLETE)
+		snprintf(reason, cap,
+		         "this server is obsolete, so it neither votes nor serves: cluster %016" PRIx64
+		         " has replaced its own. "
+		         "If its own cluster has served since that restore or recovery, it has writes that the other "
+		         "lacks, so "
+		         "decide first which to keep. To rejoin, move the files of this server aside, and restart it "
+		         "with an empty "
+		         "data directory. To keep this cluster instead, stop the other, and restart each obsolete "
+		         "server once "
+		         "with --allow-second-cluster",
+		         found->number);
+	node_announce(n);
 }
 
 /* ---- the start ---- */
 
-/* A new cluster's log begins after the entry that starts its recovery hold, and its first leader appends an entry
- * before it serves. So no file has to record whether the cluster has served. */
-static int check_never_served(struct node *n, bool *out, struct err *e)
-{
-	struct fsm_reader reader;
-	struct fsm_recovery hold = { 0 };
-	struct store_txn *txn;
-	*out = false;
-	if (n->conf.count != 1 || n->conf.servers[0].id != n->self.incarnation)
-		return 0;
-	fsm_reader_init(&reader, n->fsm);
-	int rc = fsm_read(&reader, &txn, e);
-	if (rc == 0 && fsm_get_recovery(txn, &hold) != 0)
-		rc = err_set(e, ERR_CORRUPT, "could not read the recovery hold");
-	fsm_reader_fini(&reader);
-	*out = hold.restored && hold.index == n->view.last_index;
-	return rc;
-}
-
 int node_rival_open(struct node *n, struct err *e)
 {
+	struct node_rival *r = &n->rival;
 	if (n->o.rival_wait_ms == 0)
 		return 0;
-	const char *const path = arena_printf(&n->memory, "%s/" MARKER, n->o.data_dir);
-	bool never_served;
-	int rc = check_never_served(n, &never_served, e);
+	int rc = node_lineage_open(n, e);
 	if (rc)
 		return rc;
 	if (n->o.allow_second_cluster)
 		log_warn(
 		    "node.second_cluster_allowed",
 		    "remedy=\"remove --allow-second-cluster once this server is ready, so that it does not disable "
-		    "the check after a later restore\"");
-	if (!never_served || n->o.allow_second_cluster) {
-		/* A marker that stays is ignored once the cluster has served. */
-		if (unlink(path) != 0 && errno != ENOENT)
-			log_warn("node.marker_not_removed", "file=%s error=\"%s\"", path, strerror(errno));
-		return 0;
-	}
-	rc = read_marker(n, path, e);
-	if (rc && rc != ERR_NOTFOUND)
-		return rc;
-	set_state(n, rc == 0 ? NODE_RIVAL_BLOCKED : NODE_RIVAL_CHECKING);
-	return 0;
+		    "the check at a later start\"");
+	const bool checks = !n->o.allow_second_cluster && node_is_configured(n);
+	const bool is_restored = checks && n->lineage.never_served;
+	r->is_starting = checks && !is_restored;
+	rc = is_restored ? node_marker_load(&n->dir, NODE_MARKER_BLOCKED, &r->found, e)
+	                 : node_marker_remove(&n->dir, NODE_MARKER_BLOCKED, e);
+	if (rc == 0)
+		rc = r->is_starting ? node_marker_load(&n->dir, NODE_MARKER_OBSOLETE, &r->found, e)
+		                    : node_marker_remove(&n->dir, NODE_MARKER_OBSOLETE, e);
+	if (is_restored)
+		set_state(n, r->found.exists ? NODE_RIVAL_BLOCKED : NODE_RIVAL_CHECKING);
+	else if (r->found.exists)
+		set_state(n, NODE_RIVAL_OBSOLETE);
+	return rc;
 }
 
 /* ---- evidence ---- */
@@ -134,13 +106,58 @@ static bool is_foreign(const struct node *n, const struct net_hello *h)
 	return h->cluster_id != 0 && h->cluster_id != n->self.cluster_id;
 }
 
+/* The cluster whose leader sent this event, or 0. The sender may have opened the link before it had a cluster id, so
+ * the id is taken from the message. */
+static uint64_t cluster_of_leader(struct node *n, const struct node_event *ev)
+{
+	struct err e = { 0 };
+	struct raft_msg m;
+	uint64_t cluster_id;
+	if (ev->kind != NODE_EVENT_FRAME || ev->type != WIRE_RAFT)
+		return 0;
+	arena_reset(&n->scratch);
+	if (wire_get_msg(ev->slab, ev->body, ev->len, &n->scratch, &cluster_id, &m, &e) != 0)
+		return 0;
+	return m.type == RAFT_MSG_APPEND || m.type == RAFT_MSG_SNAPSHOT ? cluster_id : 0;
+}
+
+/* ---- a server whose cluster has never served ---- */
+
+/* Of the restored servers that start together, the one with the newest state serves, so that the fewest writes are
+ * lost. */
+static bool goes_first(const struct node *n, const struct net_hello *peer)
+{
+	const struct net_lineage *theirs = &peer->lineage;
+	if (theirs->origin_term != n->lineage.origin_term)
+		return theirs->origin_term > n->lineage.origin_term;
+	if (theirs->origin_index != n->lineage.origin_index)
+		return theirs->origin_index > n->lineage.origin_index;
+	return strcmp(peer->name, n->o.id) < 0;
+}
+
+static bool is_rival(const struct node *n, const struct net_hello *peer)
+{
+	const enum node_relation relation = node_lineage_relate(n, peer);
+	if (peer->cluster_id == 0) /* Only a restored server of 0.8.0 has a configuration and names no cluster. */
+		return !peer->empty;
+	if (!is_foreign(n, peer))
+		return false;
+	switch (peer->lineage.standing) {
+	case NET_STANDING_BLOCKED: return false;
+	case NET_STANDING_RESTORED: return goes_first(n, peer);
+	case NET_STANDING_REHEARSAL:
+	case NET_STANDING_COPY: return relation == NODE_PREDECESSOR; /* To its own backup, it is the original. */
+	case NET_STANDING_MEMBER:
+	case NET_STANDING_KEPT:
+	case NET_STANDING_UNKNOWN: break;
+	}
+	return peer->has_leader || relation != NODE_UNRELATED;
+}
+
 static void block(struct node *n, const struct net_hello *witness, uint64_t cluster_id)
 {
-	struct node_log_batch *b = mem_zalloc(sizeof(*b));
-	n->rival.cluster_id = cluster_id;
-	snprintf(n->rival.server, sizeof(n->rival.server), "%s", witness->name);
-	b->rival = true;
-	node_log_put(n, b);
+	n->rival.found = node_marker_make(NODE_MARKER_BLOCKED, cluster_id, witness->name);
+	node_marker_put(n, &n->rival.found);
 }
 
 /* No leader admits a server that claims to have been a member before, so this request changes nothing. A follower
@@ -154,52 +171,20 @@ static void ask_for_leader(struct node *n, const char *link)
 	(void)node_send_record(n, link, WIRE_JOIN, &wire_join_type, &j); /* The next round asks again. */
 }
 
-static void on_up(struct node *n, const struct node_event *ev)
+static void look_for_rival(struct node *n, const struct node_event *ev)
 {
-	if (!is_foreign(n, &ev->hello))
+	const struct net_hello *peer = &ev->hello;
+	if (peer->name[0] == '\0') /* The event has no hello. */
 		return;
-	if (ev->hello.has_leader)
-		block(n, &ev->hello, ev->hello.cluster_id);
-	else
+	const uint64_t led_cluster = cluster_of_leader(n, ev);
+	const bool is_join_reply = ev->kind == NODE_EVENT_FRAME && ev->type == WIRE_JOIN_REPLY;
+	if (is_rival(n, peer) || (is_join_reply && is_foreign(n, peer)))
+		block(n, peer, peer->cluster_id);
+	else if (led_cluster != 0 && led_cluster != n->self.cluster_id)
+		block(n, peer, led_cluster);
+	else if (ev->kind == NODE_EVENT_UP && is_foreign(n, peer))
 		ask_for_leader(n, ev->peer);
 }
-
-/* The sender may have opened the link before it had a cluster id, so the id is taken from the message. */
-static void on_raft_frame(struct node *n, const struct node_event *ev)
-{
-	struct err e = { 0 };
-	struct raft_msg m;
-	uint64_t cluster_id;
-	arena_reset(&n->scratch);
-	if (wire_get_msg(ev->slab, ev->body, ev->len, &n->scratch, &cluster_id, &m, &e) != 0) {
-		node_bad_frame(n, ev, e.msg);
-		return;
-	}
-	const bool is_from_leader = m.type == RAFT_MSG_APPEND || m.type == RAFT_MSG_SNAPSHOT;
-	if (is_from_leader && cluster_id != 0 && cluster_id != n->self.cluster_id)
-		block(n, &ev->hello, cluster_id);
-}
-
-void node_rival_on_event(struct node *n, const struct node_event *ev)
-{
-	const bool is_frame = ev->kind == NODE_EVENT_FRAME;
-	if (ev->kind == NODE_EVENT_UP)
-		node_links_on_up(n, ev);
-	else if (ev->kind == NODE_EVENT_DOWN)
-		node_links_on_down(n, ev);
-	else if (is_frame && ev->type == WIRE_PROBE) /* An empty server must not take silence for consent. */
-		node_bootstrap_on_probe(n, ev);
-	if (n->rival.state != NODE_RIVAL_CHECKING || n->rival.cluster_id != 0)
-		return;
-	if (ev->kind == NODE_EVENT_UP)
-		on_up(n, ev);
-	else if (is_frame && ev->type == WIRE_RAFT)
-		on_raft_frame(n, ev);
-	else if (is_frame && ev->type == WIRE_JOIN_REPLY && is_foreign(n, &ev->hello))
-		block(n, &ev->hello, ev->hello.cluster_id);
-}
-
-/* ---- the turn ---- */
 
 /* A hello is sent once for each link, so only a new link shows a leader that was elected since the last round. */
 static void begin_round(struct node *n)
@@ -215,37 +200,157 @@ static void begin_round(struct node *n)
 	}
 }
 
-/* From here on the hello has the cluster id, so the servers of other clusters get no new link. */
+/* From here on the hello hides nothing, so the servers of other clusters get no new link. They meet this one at once.
+ */
 static void end_check(struct node *n, enum node_rival_state state)
 {
 	set_state(n, state);
-	n->rival.next_ms = n->now;
-	node_announce(n);
 	for (size_t i = 0; i < n->link_count; i++)
 		node_links_redial(n, &n->links[i]);
 }
 
-void node_rival_on_marker_written(struct node *n)
+void node_rival_on_marker_stored(struct node *n, const struct node_marker *m)
 {
-	end_check(n, NODE_RIVAL_BLOCKED);
+	if (m->kind == NODE_MARKER_BLOCKED)
+		end_check(n, NODE_RIVAL_BLOCKED);
+}
+
+/* ---- a server whose cluster has served ---- */
+
+/* Another restore of the same cluster replaces this one too, if it runs or was made later. A restore takes the index
+ * from the clock, so the later one has the higher index. */
+static bool is_successor(const struct node *n, const struct net_hello *peer)
+{
+	const enum node_relation relation = node_lineage_relate(n, peer);
+	/* One stale server can claim to be kept, and so can both clusters. The one that runs is the operator's choice.
+	 */
+	if (peer->lineage.standing == NET_STANDING_KEPT && net_lineage_names(&peer->lineage, n->self.cluster_id))
+		return peer->has_leader;
+	if (peer->cluster_id == n->lineage.overruled)
+		return false;
+	if (peer->lineage.standing != NET_STANDING_MEMBER && peer->lineage.standing != NET_STANDING_KEPT)
+		return false;
+	if (relation == NODE_SIBLING && !n->lineage.is_copy)
+		return peer->has_leader || peer->lineage.origin_index > n->lineage.origin_index;
+	return relation == NODE_SUCCESSOR;
+}
+
+/* Its cluster is running, which another cluster never changes. */
+static void on_own_leader(struct node *n)
+{
+	struct node_rival *r = &n->rival;
+	r->is_starting = false;
+	r->wait_until_ms = 0;
+	r->found.exists = false;
+	if (r->state != NODE_RIVAL_OBSOLETE)
+		return;
+	log_warn("node.no_longer_obsolete", "reason=\"its cluster has a leader\"");
+	node_marker_put(n, &r->found);
+	set_state(n, NODE_RIVAL_NONE);
+}
+
+static void look_for_successor(struct node *n, const struct node_event *ev)
+{
+	struct node_rival *r = &n->rival;
+	struct node_link *l = node_links_find(n, ev->peer);
+	if (l && (ev->kind != NODE_EVENT_DOWN || ev->refused || ev->why == ERR_IDENTITY))
+		l->has_responded = true;
+	if (cluster_of_leader(n, ev) == n->self.cluster_id) {
+		on_own_leader(n);
+	} else if (r->found.exists) {
+		return;
+	} else if (ev->kind == NODE_EVENT_OTHER_CLUSTER && is_successor(n, &ev->hello)) {
+		r->found = node_marker_make(NODE_MARKER_OBSOLETE, ev->hello.cluster_id, ev->hello.name);
+		r->wait_until_ms = n->now + PEER_WAIT_MS;
+	} else if (ev->kind == NODE_EVENT_UP && ev->hello.cluster_id == n->self.cluster_id && ev->hello.has_leader) {
+		r->wait_until_ms = 0;
+	}
+}
+
+static bool have_all_responded(const struct node *n)
+{
+	for (size_t i = 0; i < n->link_count; i++) {
+		if (!n->links[i].has_responded)
+			return false;
+	}
+	return true;
+}
+
+/* A server that has other servers dials --join only if it cannot reach them, since two links to one server replace each
+ * other. */
+static void begin_wait(struct node *n)
+{
+	n->rival.wait_until_ms = n->now + PEER_WAIT_MS;
+	if (n->conf.count == 1)
+		node_identity_dial_join_addresses(n, n->rival.wait_until_ms);
+}
+
+static void end_wait_if_due(struct node *n)
+{
+	struct node_rival *r = &n->rival;
+	const bool is_over = n->now >= r->wait_until_ms || (!r->found.exists && have_all_responded(n));
+	if (r->wait_until_ms == 0 || !is_over)
+		return;
+	r->wait_until_ms = 0;
+	if (r->found.exists) {
+		node_marker_put(n, &r->found);
+		set_state(n, NODE_RIVAL_OBSOLETE);
+	} else if (!have_all_responded(n)) {
+		log_info("node.waited_for_peers", "ms=%d", PEER_WAIT_MS);
+	}
+}
+
+/* ---- the turn ---- */
+
+void node_rival_observe(struct node *n)
+{
+	struct node_rival *r = &n->rival;
+	if (n->o.rival_wait_ms == 0)
+		return;
+	if (!r->has_begun && r->is_starting && r->state == NODE_RIVAL_NONE)
+		begin_wait(n);
+	r->has_begun = true;
+	if (r->is_starting && n->view.leader != 0)
+		on_own_leader(n);
+	while (r->is_starting && n->inbox.observed < n->inbox.count)
+		look_for_successor(n, &n->inbox.events[n->inbox.observed++]);
+	end_wait_if_due(n);
+	if (r->has_run_raft || r->state != NODE_RIVAL_NONE || r->wait_until_ms != 0)
+		return;
+	r->has_run_raft = true;
+	raft_skip_time(n->raft, n->now);
+}
+
+void node_rival_on_event(struct node *n, const struct node_event *ev)
+{
+	if (ev->kind == NODE_EVENT_UP)
+		node_links_on_up(n, ev);
+	else if (ev->kind == NODE_EVENT_DOWN)
+		node_links_on_down(n, ev);
+	else if (ev->kind == NODE_EVENT_FRAME && ev->type == WIRE_PROBE)
+		node_bootstrap_on_probe(n, ev); /* An empty server must not take silence for consent. */
+	if (n->rival.state == NODE_RIVAL_CHECKING && !n->rival.found.exists)
+		look_for_rival(n, ev);
 }
 
 /* The check counts rounds and not time, because a paused process does not read what its peers send. */
 uint64_t node_rival_turn(struct node *n)
 {
 	struct node_rival *r = &n->rival;
-	if (r->state == NODE_RIVAL_CHECKING && r->cluster_id != 0)
+	if (r->state == NODE_RIVAL_CHECKING && r->found.exists)
 		return UINT64_MAX; /* The log thread is writing the marker. */
 	if (n->now < r->next_ms)
 		return r->next_ms;
-	if (r->state == NODE_RIVAL_BLOCKED) {
-		log_error("node.blocked", "reason=\"%s\"", n->status.rival_reason);
+	if (node_rival_is_final(r->state)) {
+		if (r->state == NODE_RIVAL_BLOCKED)
+			log_error("node.blocked", "peer=%s reason=\"%s\"", r->found.name, n->status.rival_reason);
+		else
+			log_error("node.obsolete", "peer=%s reason=\"%s\"", r->found.name, n->status.rival_reason);
 		r->next_ms = n->now + NODE_QUIET_MS;
 	} else if (r->rounds * ROUND_MS < n->o.rival_wait_ms) {
 		begin_round(n);
 	} else {
 		end_check(n, NODE_RIVAL_NONE);
-		raft_skip_time(n->raft, n->now);
 	}
 	return r->next_ms;
 }

@@ -9,7 +9,6 @@
 #ifndef NODE_BOOT_SALVAGE_H
 #define NODE_BOOT_SALVAGE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

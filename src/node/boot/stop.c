@@ -1,6 +1,7 @@
 /* An orderly stop.
  *
- * A leader that is asked to stop hands over first, so that the cluster misses it for one round trip instead of an
+ * A voter first waits until the others have a quorum among themselves, which a rollout does not check.
+ * A leader then hands over, so that the cluster misses it for one round trip instead of an
  * election timeout. It tries for a few election timeouts and then goes all the same. */
 #include "node/node_internal.h"
 
@@ -26,14 +27,33 @@ static void drained(struct node *n, const char *how)
 	atomic_store_explicit(&n->stop.drained, true, memory_order_release);
 }
 
+/* Reports from the others start the next turn. */
+static bool awaits_others(struct node *n)
+{
+	struct node_stop *s = &n->stop;
+	const bool is_needed = n->stopped[0] == '\0' && n->rival.state == NODE_RIVAL_NONE && node_reach_is_needed(n);
+	const bool is_late = n->now >= s->begun_ms + n->o.stop_wait_ms;
+	if (is_needed && is_late)
+		log_warn("stop.no_quorum", "note=\"the other voters still cannot reach each other\"");
+	else if (is_needed && !s->has_waited)
+		log_info("stop.waiting", "note=\"the other voters cannot reach each other yet\"");
+	s->has_waited |= is_needed;
+	return is_needed && !is_late;
+}
+
 uint64_t node_stop_turn(struct node *n)
 {
 	struct node_stop *s = &n->stop;
 	if (!atomic_load_explicit(&s->asked, memory_order_acquire) ||
 	    atomic_load_explicit(&s->drained, memory_order_relaxed))
 		return UINT64_MAX;
-	if (s->give_up_ms == 0) {
+	if (s->begun_ms == 0) {
 		s->begun_ms = n->now;
+		node_reach_note_change(n);
+	}
+	if (s->give_up_ms == 0) {
+		if (awaits_others(n))
+			return s->begun_ms + n->o.stop_wait_ms;
 		s->give_up_ms = n->now + (uint64_t)GIVE_UP_ELECTIONS * n->o.election_ms;
 		s->next_try_ms = n->now;
 	}

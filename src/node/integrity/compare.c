@@ -94,8 +94,7 @@ static void send_digests(struct node *n, const struct raft_server *to, const str
 {
 	const struct wire_digests d = { .reply_wanted = reply_wanted,
 		                        .checkpoints = { own->slots, FSM_CHECKPOINT_SLOTS } };
-	const struct net_hello *h = node_links_heard(n, to);
-	if (h && wire_is_extensible(h->entry_types))
+	if (node_links_heard(n, to))
 		(void)node_send_record(n, to->name, WIRE_DIGESTS, &wire_digests_type, &d); /* repeated anyway */
 }
 
@@ -117,7 +116,7 @@ static struct node_peer_digests *peer_of(struct node *n, node_id id)
 /* A server that may still fail its own scrub neither votes nor discards its log. */
 static bool takes_part(const struct node *n)
 {
-	return n->scrub.rounds > 0 && !atomic_load(&n->scrub.taken) && wire_is_extensible(n->o.max_entry_type);
+	return n->scrub.rounds > 0 && !atomic_load(&n->scrub.taken);
 }
 
 void node_compare_on_frame(struct node *n, const struct node_event *ev)
@@ -163,9 +162,7 @@ raft_index node_compare_peer_applied(const struct node *n, node_id id)
 
 bool node_is_verified(const struct node *n)
 {
-	/* In format 1 the majority may run a release that sends no digests. */
-	return !n->o.scrub || (n->scrub.rounds > 0 &&
-	                       (n->integrity.agreed || n->gate_format == FSM_FORMAT_1 || majority_agrees_since(n, 1)));
+	return !n->o.scrub || (n->scrub.rounds > 0 && (n->integrity.agreed || majority_agrees_since(n, 1)));
 }
 
 uint64_t node_compare_turn(struct node *n)

@@ -87,6 +87,34 @@ void node_identity_on_foreign_peer(struct node *n, const char *link)
 		log_warn("peer.other_cluster", "peer=%s ours=%016" PRIx64, l->addr, n->self.cluster_id);
 }
 
+static void report_relative(struct node *n, enum node_alarm_kind kind, const struct net_hello *from)
+{
+	if (node_raise_alarm(n, kind, from->name, (int64_t)from->cluster_id, 2 * PROBE_EVERY_MS + PROBE_MS))
+		log_error("peer.other_cluster", "peer=%s addr=%s its=%016" PRIx64 " ours=%016" PRIx64, from->name,
+		          from->addr, from->cluster_id, n->self.cluster_id);
+}
+
+/* A relative without a leader needs no alarm here, because a server that could give it one is stopped at its start.
+ * That does not hold for the releases without lineage. */
+void node_identity_on_met(struct node *n, const char *link, const struct net_hello *from)
+{
+	const enum net_standing standing = from->lineage.standing;
+	const enum node_relation relation = node_lineage_relate(n, from);
+	const bool is_claim = link[0] == '\0' && !from->guest && (n->conf.count == 1 || node_founds_alone(&n->o));
+	const bool is_copy = standing == NET_STANDING_COPY || standing == NET_STANDING_REHEARSAL;
+	const bool may_serve = from->has_leader || standing == NET_STANDING_UNKNOWN;
+	if (relation == NODE_UNRELATED && is_claim)
+		node_identity_on_other_cluster(n, from);
+	else if (relation == NODE_UNRELATED && standing != NET_STANDING_BLOCKED)
+		node_identity_on_foreign_peer(n, link);
+	else if (relation == NODE_PREDECESSOR && may_serve)
+		report_relative(n, NODE_ALARM_PREDECESSOR, from);
+	else if (relation == NODE_SUCCESSOR && may_serve && !is_copy)
+		report_relative(n, NODE_ALARM_SUCCESSOR, from);
+	else if (relation == NODE_SIBLING && may_serve && !is_copy)
+		report_relative(n, NODE_ALARM_SIBLING, from);
+}
+
 void node_identity_dial_join_addresses(struct node *n, uint64_t until_ms)
 {
 	for (size_t i = 0; i < n->o.join_count && i < RAFT_SERVERS_MAX; i++) {
@@ -124,8 +152,9 @@ void node_identity_turn(struct node *n)
 		const struct node_link *l = &n->links[i];
 		const node_id expected = node_links_id(n, l->name);
 		const bool wiped = l->down_why == 0 && l->heard.name[0] != '\0' && l->heard.incarnation != expected;
+		const enum node_alarm_kind kind = node_links_is_too_old(l) ? NODE_ALARM_TOO_OLD : NODE_ALARM_REFUSED;
 		if (expected != 0 && (wiped || l->down_why == ERR_IDENTITY))
-			(void)node_raise_alarm(n, NODE_ALARM_REFUSED, l->name, 0, CONDITION_MS);
+			(void)node_raise_alarm(n, kind, l->name, 0, CONDITION_MS);
 	}
 }
 

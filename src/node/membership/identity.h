@@ -17,6 +17,8 @@ void node_identity_turn(struct node *n);
 void node_identity_dial_join_addresses(struct node *n, uint64_t until_ms);
 void node_identity_on_up(struct node *n, const char *link);
 /* This link leads to a server of another cluster. */
+/* A server of another cluster has authenticated. `link` is "" if it dialled this node. */
+void node_identity_on_met(struct node *n, const char *link, const struct net_hello *from);
 void node_identity_on_foreign_peer(struct node *n, const char *link);
 /* An authenticated node of another cluster addressed this one as a server of that cluster. */
 void node_identity_on_other_cluster(struct node *n, const struct net_hello *from);

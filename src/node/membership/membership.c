@@ -216,6 +216,12 @@ static int judge_newcomer(const struct node *n, const struct node_admission *a, 
 	}
 	if (known)
 		return 0;
+	if (n->o.admits_no_server) {
+		snprintf(why, cap,
+		         "a cluster with logins admits only servers that it can authenticate; restart all servers with "
+		         "the same --cluster-secret-file, or with --cluster-tls-cert, -key and -ca");
+		return NODE_CHANGE_NO_SECRET;
+	}
 	if (!a->change && !a->fresh) {
 		snprintf(why, cap, "it was removed from the cluster");
 		return NODE_CHANGE_REMOVED;
@@ -274,7 +280,9 @@ static void probe(struct node *n, struct node_admission *a)
 		judge_answer(n, a, &l->heard);
 		return;
 	}
-	if (l && l->down_why == ERR_IDENTITY)
+	if (l && node_links_is_too_old(l))
+		refuse(n, a, NODE_CHANGE_OLDER, "%s", l->down_text);
+	else if (l && l->down_why == ERR_IDENTITY)
 		refuse(n, a, NODE_CHANGE_OTHER_CLUSTER, "the server at %s: %s", a->addr, l->down_text);
 	else if (n->now >= a->deadline_ms || !l)
 		refuse(n, a, NODE_CHANGE_UNREACHABLE, "no veenad responds at %s%s%s", a->addr,

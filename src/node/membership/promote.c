@@ -90,7 +90,6 @@ void node_membership_fill(const struct node *n, struct node_status *s)
 		const struct net_hello *h = node_links_heard(n, srv);
 		v->heard = h != NULL;
 		v->connected = h && net_peers_is_up(n->net, srv->name);
-		v->gossips = h && wire_is_extensible(h->entry_types) && wire_is_extensible(n->o.max_entry_type);
 		v->never_votes = h && h->learner;
 		v->auth = h && h->auth;
 		for (size_t k = 0; k < RAFT_SERVERS_MAX; k++) {

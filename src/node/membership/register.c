@@ -42,6 +42,7 @@ static struct str_map own_tags(struct node *n, uint64_t policies)
 static struct wire_register own_record(struct node *n)
 {
 	const uint64_t policies = atomic_load(&n->policies);
+	const bool placeable = n->o.own_partitions && !(n->reports && n->reports->yields);
 	return (struct wire_register){
 		.request = n->registration.request,
 		.id = str_of(n->o.id),
@@ -50,11 +51,10 @@ static struct wire_register own_record(struct node *n)
 		.build = str_of(n->o.build),
 		.entry_types = n->o.max_entry_type,
 		/* Without a row, or while it says what the options say, Narad's record is all there is to write. */
-		.extra =
-		    (n->reports && n->reports->own_row &&
-		     (!n->reports->own_extra_set || n->reports->policies != policies)) ||
-		    (!(n->reports && n->reports->own_row) && (!n->o.own_partitions || n->tags.count > 0 || policies)),
-		.placeable = n->o.own_partitions && !(n->reports && n->reports->yields),
+		.extra = (n->reports && n->reports->own_row &&
+		          (!n->reports->own_extra_set || n->reports->policies != policies)) ||
+		         (!(n->reports && n->reports->own_row) && (!placeable || n->tags.count > 0 || policies)),
+		.placeable = placeable,
 		.tags = own_tags(n, policies),
 	};
 }
@@ -192,7 +192,7 @@ static struct slab *make_entry(struct node *n, const struct wire_register *r, un
 		};
 		entry_builder_add(&n->builder, CMD_MEMBER_EXTRA, &x);
 	}
-	if (node_yields_to_brokers(n, r->id) && n->reports && n->reports->vacates &&
+	if (node_vacates_for_brokers(n, r->id) && n->reports && n->reports->vacates &&
 	    node_gate_lets(n, CMD_SERVER_VACATE))
 		entry_builder_add(&n->builder, CMD_SERVER_VACATE, &(struct cmd_name){ r->id });
 	*max_type = n->builder.max_type;

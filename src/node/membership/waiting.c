@@ -1,7 +1,7 @@
 /* Describe what a server that is forming or joining a cluster waits for.
  *
  * Such a server has no users yet, so it gives this text to callers that it cannot authenticate. The text therefore
- * names a peer's id and the kind of failure, and never an address. The server's log has the details. */
+ * names the kind of failure, never an address, and with logins on no id either. The server's log has the details. */
 #include "node/node_internal.h"
 
 #include <stdio.h>
@@ -17,6 +17,7 @@ static const char *describe_handshake_failure(enum net_mismatch mismatch)
 	case NET_MISMATCH_SECRET: return "has another cluster secret";
 	case NET_MISMATCH_TLS: return "fails the TLS handshake; check the certificates of both servers";
 	case NET_MISMATCH_SAME_ID: return "has the same id as this server";
+	case NET_MISMATCH_RELEASE: return COMMAND_RETIRED_TEXT;
 	case NET_MISMATCH_OTHER: break;
 	}
 	return "rejects this server, or belongs to another cluster";
@@ -41,6 +42,25 @@ static const char *describe_link_failure(const struct node_link *l)
 	return NULL;
 }
 
+static void put_peer(const struct node *n, const char *name, struct buf *out)
+{
+	if (node_links_is_probe(name)) {
+		buf_puts(out, "the server in --join");
+		return;
+	}
+	if (!n->o.auth) {
+		buf_puts(out, name);
+		return;
+	}
+	for (size_t i = 0; i < n->o.peer_count; i++) {
+		if (strcmp(n->o.peers[i].name, name) == 0) {
+			buf_printf(out, "server %zu in --peers", i + 1);
+			return;
+		}
+	}
+	buf_puts(out, "another server");
+}
+
 static void put_failed_links(const struct node *n, struct buf *out)
 {
 	size_t count = 0;
@@ -48,9 +68,13 @@ static void put_failed_links(const struct node *n, struct buf *out)
 	for (const struct node_link *l = n->links; l < n->links + n->link_count && count < PEERS_SHOWN; l++) {
 		const char *failure = describe_link_failure(l);
 
-		if (failure)
-			buf_printf(out, "%s%s %s", count++ ? "; " : "",
-			           node_links_is_probe(l->name) ? "the server in --join" : l->name, failure);
+		if (failure) {
+			buf_puts(out, count++ ? "; " : "");
+			put_peer(n, l->name, out);
+			buf_printf(out, " %s", failure);
+		}
+		if (node_links_is_too_old(l))
+			break; /* Its advice is long, and covers the other servers too. */
 	}
 }
 
@@ -74,9 +98,10 @@ static void put_silent_peer(const struct node *n, struct buf *out)
 	for (const struct node_link *l = n->links; l < n->links + n->link_count; l++) {
 		if (node_links_is_probe(l->name) || !net_peers_is_up(n->net, l->name))
 			continue;
-		buf_printf(out, "%s is reachable, but %s; check that the other servers can reach %s on its Raft port",
-		           l->name, l->heard.empty ? "has no cluster yet either" : "no leader has admitted this server",
-		           n->o.id);
+		put_peer(n, l->name, out);
+		buf_printf(out, " is reachable, but %s; check that the other servers can reach %s on its Raft port",
+		           l->heard.empty ? "has no cluster yet either" : "no leader has admitted this server",
+		           n->o.auth ? "this one" : n->o.id);
 		if (!l->heard.empty)
 			buf_puts(out, ", and that no other server has this id");
 		return;
@@ -88,7 +113,9 @@ void node_describe_wait(const struct node *n, char *out, size_t cap)
 {
 	struct buf text = { 0 };
 
-	if (n->join.last_text[0]) {
+	if (n->join.last_text[0] && n->o.auth) {
+		buf_puts(&text, "the leader does not admit it; this server's log has the reason");
+	} else if (n->join.last_text[0]) {
 		buf_puts(&text, "the leader does not admit it:");
 		put_without_addresses(n->join.last_text, &text);
 	} else {

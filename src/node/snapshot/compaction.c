@@ -5,19 +5,22 @@
 #include "node/node_internal.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "base/pages.h"
 
 #define POLL_MS 20
 #define SWITCH_RETRY_MS 250
 #define SWITCH_ATTEMPTS 160
 #define PATIENT_ATTEMPTS 40 /* after these, the initial state of a slow watch ends with `compacted` */
 #define SPARSE_MIN_BYTES (32u << 20)
-#define SPARSE_WAIT_MS 300000 /* pages that are reused sooner are not worth returning */
-#define IDLE_MIN_BYTES (4u << 20)
-#define IDLE_MIN_MS 300000
-#define WRITEBACK_MS 30000 /* how often Linux writes a dirty page by default */
+#define SPARSE_WAIT_MS 300000    /* pages that are reused sooner are not worth returning */
+#define WRITEBACK_MS 30000       /* how often Linux writes a dirty page by default */
+#define QUIET_WRITES_MAX 100     /* in one writeback period, apart from heartbeats */
+#define COMMIT_BYTES (32u << 10) /* about what the smallest commit dirties */
+#define WASTE_MIN_BYTES (512u << 10)
 #define LOW_RETRY_MS 60000
 #define LOW_RETRY_MIN_MS 1000
 
@@ -88,7 +91,8 @@ static bool try_switch(struct node *n)
 	struct node_compaction *c = &n->compaction;
 	if (clock_mono_ms() < c->next_switch_ms)
 		return false;
-	const bool evicts = c->switch_attempts >= PATIENT_ATTEMPTS;
+	/* Fewer writes are not worth ending a watch. */
+	const bool evicts = c->is_needed && c->switch_attempts >= PATIENT_ATTEMPTS;
 	const int rc = n->apply.stopped ? err_set(&c->why, ERR_STOPPED, "this node stopped applying")
 	                                : fsm_switch_to_copy(n->fsm, c->copy, evicts, &c->why);
 	if (rc == ERR_BUSY && ++c->switch_attempts < SWITCH_ATTEMPTS) {
@@ -124,20 +128,30 @@ static uint64_t unused_bytes(const struct store_space *space)
 	return space->file_bytes > space->used_bytes ? space->file_bytes - space->used_bytes : 0;
 }
 
-/* LMDB reuses its oldest free pages first. Heartbeats therefore dirty every free page, and the kernel writes them all
- * back twice a minute. Once that has cost about as much as a compaction, an idle server compacts. */
+/* Returns what free pages cost in a writeback period with this many entries. Commits need a few of them, which a
+ * compaction would not save. They are therefore ignored while they cost less than the log, with a page per entry. */
+static uint64_t estimate_waste(const struct store_space *space, uint64_t entries)
+{
+	const uint64_t bytes = MIN(unused_bytes(space), entries * COMMIT_BYTES);
+	return bytes < WASTE_MIN_BYTES || bytes < entries * PAGES_BYTES ? 0 : bytes;
+}
+
+/* LMDB reuses its oldest free pages first. Heartbeats therefore dirty all the pages that an earlier burst of writes has
+ * freed, and the kernel writes them back twice a minute. Once that has cost as much as a compaction, the server
+ * compacts. A busy server would need the pages again at once, so many writes start the count again. */
 static bool heartbeats_waste_writes(struct node *n, const struct store_space *space)
 {
-	struct node_compaction *c = &n->compaction;
-	const uint64_t unused = unused_bytes(space);
-	if (c->idle_since_ms == 0 || c->idle_after_index != n->sync.last_write || unused < IDLE_MIN_BYTES) {
-		c->idle_since_ms = n->now;
-		c->idle_after_index = n->sync.last_write;
+	struct node_waste *w = &n->compaction.waste;
+	const bool is_busy = n->sync.writes - w->writes > QUIET_WRITES_MAX;
+	if (!is_busy && n->now < w->period_end_ms)
 		return false;
-	}
-	const uint64_t idle_ms = n->now - (c->idle_since_ms > c->ended_ms ? c->idle_since_ms : c->ended_ms);
-	const bool has_heartbeats = n->applied_told > c->idle_after_index && n->applied_told > c->begun_index;
-	return has_heartbeats && idle_ms >= IDLE_MIN_MS && idle_ms / WRITEBACK_MS >= space->used_bytes / unused;
+	const uint64_t bytes =
+	    is_busy || w->period_end_ms == 0 ? 0 : estimate_waste(space, n->applied_told - w->applied);
+	*w = (struct node_waste){ .period_end_ms = n->now + WRITEBACK_MS,
+		                  .applied = n->applied_told,
+		                  .writes = n->sync.writes,
+		                  .bytes = bytes ? w->bytes + bytes : 0 };
+	return w->bytes > space->used_bytes;
 }
 
 static bool is_due(struct node *n, const struct store_space *space)
@@ -167,9 +181,8 @@ static void begin_if_due(struct node *n)
 		return;
 	}
 	const bool is_wasteful = heartbeats_waste_writes(n, &space);
-	/* A snapshot's read transaction creates free pages again, so none follows if only they were the reason. */
-	c->snapshots = is_requested || is_due(n, &space);
-	if (!c->snapshots && !is_wasteful)
+	c->is_needed = is_requested || is_due(n, &space);
+	if (!c->is_needed && !is_wasteful)
 		return;
 	c->trims = is_requested || n->room.shown.low;
 	c->rewrites = is_requested || is_wasteful || unused_bytes(&space) > space.used_bytes / 4;
@@ -216,6 +229,7 @@ static void finish(struct node *n, int status, const struct err *why)
 	node_replies_answer(&c->waiting, status, n->snap.shown.index, c->before.file_bytes);
 	c->ended_ms = n->now;
 	c->sparse_since_ms = 0;
+	c->waste = (struct node_waste){ 0 };
 	n->room.next_ms = n->now;
 	go_to(n, COMPACTION_IDLE, &n->wake);
 }
@@ -226,7 +240,8 @@ static void snapshot_and_finish(struct node *n)
 	const struct snapfile *newest = snapfiles_good(&n->snap.files, 0);
 	if (n->snap.take.running)
 		return;
-	if (c->status != 0 || !(c->snapshots || c->trims)) {
+	/* A snapshot's read transaction creates free pages again, so none follows if only they were the reason. */
+	if (c->status != 0 || !(c->is_needed || c->trims)) {
 		finish(n, c->status, &c->why);
 	} else if (newest && newest->index >= c->begun_index) {
 		if (!c->trims || node_snapshot_trim(n))

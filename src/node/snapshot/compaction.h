@@ -16,6 +16,14 @@ enum node_compaction_step {
 	COMPACTION_SNAPSHOT, /* consensus: take a snapshot, and trim again */
 };
 
+/* The disk writes that free pages have caused since the server was last busy. */
+struct node_waste {
+	uint64_t bytes;
+	uint64_t period_end_ms; /* 0 before the first period */
+	raft_index applied;     /* at the start of the period */
+	uint64_t writes;        /* the count in struct node_sync_job at that time */
+};
+
 struct node_compaction {
 	struct job job;
 	struct node *node;
@@ -23,7 +31,8 @@ struct node_compaction {
 	struct queue *requests; /* of struct node_reply_to */
 
 	/* The current run. */
-	bool trims, rewrites, snapshots;
+	bool is_needed; /* It was requested, or returns space. Otherwise it only saves writes. */
+	bool trims, rewrites;
 	struct snapfile newest;
 	struct store_copy *copy;
 	uint64_t next_switch_ms;
@@ -38,8 +47,7 @@ struct node_compaction {
 	uint64_t begun_ms, ended_ms;
 	uint64_t snapshot_failures;
 	uint64_t sparse_since_ms; /* since when most of the file has been unused; 0 = it is not */
-	uint64_t idle_since_ms;   /* since when only heartbeats have followed the write at `idle_after_index` */
-	raft_index idle_after_index;
+	struct node_waste waste;
 };
 
 uint64_t node_compaction_turn(struct node *n); /* returns the next deadline */

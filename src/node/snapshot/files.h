@@ -29,7 +29,6 @@
 #ifndef NODE_SNAPSHOT_FILES_H
 #define NODE_SNAPSHOT_FILES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -8,7 +8,6 @@
 #define SERVICE_AUTH_BCRYPT_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,6 +9,7 @@
 #include "fsm/workers/names.h"
 #include "fsm/workers/workers.h"
 #include "service/auth/auth.h"
+#include "service/auth/work_grants.h"
 #include "service/status/status.h"
 
 #define WARNING_MAX_MS (UINT64_C(30) * 86400 * 1000)
@@ -23,8 +24,7 @@ bool svc_login_is_new(struct svc_task *t, struct str member)
 	struct store_txn *txn;
 	struct err e;
 
-	if (!t->svc->shared->auth || !svc_write_entry_enabled(t, CMD_BROKER_LOGIN) ||
-	    fsm_read(&t->svc->reader, &txn, &e) != 0)
+	if (!t->svc->shared->auth || fsm_read(&t->svc->reader, &txn, &e) != 0)
 		return false;
 	return fsm_get_login(txn, member, &last) != 0 || last.credential != p->credential ||
 	       !str_is(last.username, p->name);
@@ -61,10 +61,7 @@ static const char *find_missing_grant(const struct rights *rights, struct str me
 {
 	if (topics.len == 0)
 		return rights_may(rights, "member", member) ? NULL : "its user lacks the member grant";
-	for (struct str topic; fsm_names_next(&topics, &topic);)
-		if (!rights_may(rights, "work", topic))
-			return "its user lacks the work grant";
-	return NULL;
+	return work_grants_suffice(rights, topics) ? NULL : "its user lacks the work grant";
 }
 
 const char *svc_login_check(struct svc *s, struct store_txn *txn, const struct broker_login *login, struct str topics)
@@ -90,12 +87,12 @@ const char *svc_login_check(struct svc *s, struct store_txn *txn, const struct b
 
 const char *svc_login_problem(struct svc *s, struct store_txn *txn, struct str member)
 {
-	struct fsm_member_extra x;
+	struct str topics;
 	struct broker_login login;
 
-	if (!get_login(s, txn, member, &login) || fsm_get_member_extra(txn, member, &x) != 0)
+	if (!get_login(s, txn, member, &login) || fsm_get_wanted_topics(txn, member, &topics) != 0)
 		return NULL;
-	return svc_login_check(s, txn, &login, x.topics);
+	return svc_login_check(s, txn, &login, topics);
 }
 
 void svc_login_describe(struct store_txn *txn, struct str member, struct buf *out)
@@ -183,7 +180,22 @@ void svc_login_metrics(struct svc *s, struct store_txn *txn, const struct fsm_me
 		buf_printf(out, "veena_broker_token_not_after_seconds %" PRIu64 "\n", first_ms / 1000);
 }
 
-static void put_login(struct json_writer *w, const struct broker_login *login, bool is_live, const char *problem)
+/* A worker's record has only the part of its patterns that the current grants allow. */
+static void put_patterns(struct json_writer *w, struct store_txn *txn, struct str member)
+{
+	struct str topics;
+
+	if (fsm_get_wanted_topics(txn, member, &topics) != 0 || !memchr(topics.p, '*', topics.len))
+		return;
+	json_key(w, "topics");
+	json_begin_array(w);
+	for (struct str topic; fsm_names_next(&topics, &topic);)
+		json_put_str(w, topic);
+	json_end_array(w);
+}
+
+static void put_login(struct json_writer *w, struct store_txn *txn, const struct broker_login *login, bool is_live,
+                      const char *problem)
 {
 	char id[HEX64_SIZE];
 
@@ -198,7 +210,14 @@ static void put_login(struct json_writer *w, const struct broker_login *login, b
 		json_field_u64(w, "expires_at_ms", login->expires_at_ms);
 	if (problem)
 		json_field_cstr(w, "problem", problem);
+	put_patterns(w, txn, login->member);
 	json_end_object(w);
+}
+
+/* Users may change their own password, so they must be able to see which members that would lock out. */
+static bool may_see(const struct svc *s, const struct svc_request *rq, const struct broker_login *login)
+{
+	return s->rights->is_admin || str_is(login->username, rq->principal.name);
 }
 
 int svc_login_list(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
@@ -210,18 +229,17 @@ int svc_login_list(struct svc *s, struct store_txn *txn, const struct svc_reques
 	struct err e;
 	const int rc = fsm_reader_members(&s->reader, &members, &e);
 
-	(void)rq;
 	if (rc != 0)
 		return rc;
 	json_begin_object(&w);
 	json_key(&w, "logins");
 	json_begin_array(&w);
 	FSM_EACH_MEMBER (m, members)
-		if (get_login(s, txn, m->id, &login))
-			put_login(&w, &login, fsm_member_is_serving(m), svc_login_problem(s, txn, m->id));
+		if (get_login(s, txn, m->id, &login) && may_see(s, rq, &login))
+			put_login(&w, txn, &login, fsm_member_is_serving(m), svc_login_problem(s, txn, m->id));
 	for (struct str key = { 0 }; s->shared->auth && fsm_next_worker_name(txn, &key, &name) == 0;)
-		if (!name.has_returned && name.login.username.len > 0)
-			put_login(&w, &name.login, false, svc_login_check(s, txn, &name.login, name.topics));
+		if (!name.has_returned && name.login.username.len > 0 && may_see(s, rq, &name.login))
+			put_login(&w, txn, &name.login, false, svc_login_check(s, txn, &name.login, name.topics));
 	json_end_array(&w);
 	json_end_object(&w);
 	svc_answer_json(a, 200);

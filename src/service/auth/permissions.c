@@ -1,17 +1,11 @@
 #include "service/auth/permissions.h"
 
 #include "fsm/changes/changes.h"
+#include "model/patterns.h"
 
 const struct rights rights_of_all = {
 	.user.root = true, .is_admin = true, .is_broker = true, .is_worker = true, .reads_all = true
 };
-
-bool grant_pattern_matches(struct str pattern, struct str name)
-{
-	if (pattern.len > 0 && pattern.p[pattern.len - 1] == '*')
-		return str_starts(name, (struct str){ pattern.p, pattern.len - 1 });
-	return str_eq(pattern, name);
-}
 
 static bool has_action(const struct rights *r, const char *action)
 {
@@ -46,15 +40,6 @@ void rights_fini(struct rights *r)
 	*r = (struct rights){ 0 };
 }
 
-static bool matches_any(const struct str_list *patterns, struct str name)
-{
-	for (size_t i = 0; i < patterns->count; i++) {
-		if (grant_pattern_matches(patterns->items[i], name))
-			return true;
-	}
-	return false;
-}
-
 bool rights_may(const struct rights *r, const char *action, struct str name)
 {
 	const struct grant *g = r->user.grants.items;
@@ -62,7 +47,7 @@ bool rights_may(const struct rights *r, const char *action, struct str name)
 	if (r->is_admin)
 		return true;
 	for (size_t i = 0; i < r->user.grants.count; i++) {
-		if (str_is(g[i].action, action) && matches_any(&g[i].patterns, name))
+		if (str_is(g[i].action, action) && patterns_match(g[i].patterns.items, g[i].patterns.count, name))
 			return true;
 	}
 	return false;

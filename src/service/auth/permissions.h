@@ -10,7 +10,6 @@
 #ifndef SERVICE_AUTH_PERMISSIONS_H
 #define SERVICE_AUTH_PERMISSIONS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/arena.h"
@@ -39,7 +38,5 @@ bool rights_may(const struct rights *r, const char *action, struct str name); /*
 bool rights_may_any(const struct rights *r, struct str topic); /* produce, consume or create, or reads_all */
 /* The topic's owner, or admin. */
 bool rights_may_manage(const struct rights *r, struct str owner);
-
-bool grant_pattern_matches(struct str pattern, struct str name); /* `prefix*`, or the very name */
 
 #endif /* SERVICE_AUTH_PERMISSIONS_H */

@@ -9,7 +9,6 @@
 #ifndef SERVICE_AUTH_THROTTLE_H
 #define SERVICE_AUTH_THROTTLE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

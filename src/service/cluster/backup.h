@@ -10,7 +10,6 @@
 #ifndef SERVICE_CLUSTER_BACKUP_H
 #define SERVICE_CLUSTER_BACKUP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

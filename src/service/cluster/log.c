@@ -10,6 +10,7 @@
 
 #include "base/mem.h"
 #include "model/entry.h"
+#include "node/heartbeats.h"
 #include "service/describe/change.h"
 #include "service/describe/payload.h"
 #include "service/reads.h"
@@ -132,6 +133,10 @@ static void take_entry(struct svc_task *t, const struct entry *e)
 	struct svc_log *l = t->data;
 	struct entry_view v;
 	struct raft_conf conf;
+
+	/* Nearly all entries of a long log are heartbeats, and their descriptions would take most of the time. */
+	if (t->rq.no_bookkeeping && node_entry_is_heartbeat(e))
+		return;
 	const bool reads = e->kind == ENTRY_COMMAND && entry_decode(e->data, e->len, &v, NULL) == 0;
 
 	if (actor.p && !(reads && str_eq(v.header.actor, actor)))

@@ -6,12 +6,32 @@
 #include "service/status/layout.h"
 #include "service/write.h"
 
+/* Lists the settings that were never stored, and have their value from the placement policy's parameters. */
+static void put_inherited(struct json_writer *w, const struct fsm_fleet *fleet)
+{
+	bool is_open = false;
+
+	for (enum fsm_fleet_setting s = 0; s < FSM_FLEET_COUNT; s++) {
+		if (fleet->is_stored[s] || fsm_fleet_is_default(fleet, s))
+			continue;
+		if (!is_open) {
+			json_key(w, "from_placement");
+			json_begin_array(w);
+		}
+		is_open = true;
+		json_put_cstr(w, fsm_fleet_settings[s].name);
+	}
+	if (is_open)
+		json_end_array(w);
+}
+
 static void put_fleet(struct json_writer *w, const struct fsm_fleet *fleet)
 {
 	for (enum fsm_fleet_setting s = 0; s < FSM_FLEET_COUNT; s++) {
 		json_key(w, fsm_fleet_settings[s].name);
 		fsm_fleet_write_value(w, s, str_of(fleet->values[s]));
 	}
+	put_inherited(w, fleet);
 }
 
 static void put_settings(const struct svc *s, const struct fsm_fleet *fleet, struct svc_answer *a)
@@ -44,12 +64,15 @@ struct settings_patch {
 	struct str fleet_json[FSM_FLEET_COUNT];
 	struct str fleet_values[FSM_FLEET_COUNT]; /* p NULL: unchanged */
 	struct fsm_fleet fleet;                   /* after the change */
+	struct str from_placement;                /* Ignored, so that a client can write back what it has read. */
 };
 
 #define PATCH_FIELD(id, word, ...) FIELD(OPT_I64, settings_patch, values[FSM_SETTING_##id], word, FIELD_NULLABLE),
 #define FLEET_FIELD(id, word, ...)                                                                                     \
 	FIELD(JSON, settings_patch, fleet_json[FSM_FLEET_##id], word, FIELD_OPTIONAL | FIELD_NULLABLE),
-static const struct field patch_fields[] = { FSM_SETTING_MAP(PATCH_FIELD) FSM_FLEET_MAP(FLEET_FIELD) };
+static const struct field patch_fields[] = { FIELD(JSON, settings_patch, from_placement, "from_placement",
+	                                           FIELD_OPTIONAL),
+	                                     FSM_SETTING_MAP(PATCH_FIELD) FSM_FLEET_MAP(FLEET_FIELD) };
 const struct record_type settings_patch_type = RECORD_TYPE("settings", settings_patch, patch_fields);
 
 static const struct opt_i64 *value_of(const struct settings_patch *p, int i)
@@ -127,6 +150,11 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 		         COPY_RATE_MIN);
 		return false;
 	}
+	struct opt_i64 *lag = &((struct settings_patch *)t->data)->values[FSM_SETTING_REPLICA_LAG];
+
+	/* It is not stored, because a server of 0.8.0 would take a stored 0 for a limit that allows no lag at all. */
+	if (lag->set && lag->value == 0)
+		*lag = (struct opt_i64){ .null = true };
 	return parse_fleet(t, a);
 }
 

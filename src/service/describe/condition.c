@@ -1,4 +1,5 @@
 #include "service/describe/condition.h"
+#include "fsm/workers/failures.h"
 
 #include <inttypes.h>
 
@@ -123,7 +124,8 @@ static const char *find_released_shard(struct svc *s, struct store_txn *txn, con
 	const int rc = fsm_shard_faults_open(&it, txn);
 
 	for (size_t i = 0; rc == 0 && !found && i < SHARD_FAULTS_SEARCHED && fsm_place_next(&it, &at) == 0; i++) {
-		if (!fsm_get_shard_fault(txn, at.topic, at.partition, steady_ms, &fault))
+		if (!fsm_get_shard_fault(txn, at.topic, at.partition, steady_ms, &fault) ||
+		    fsm_shard_is_blamed(txn, at.topic, at.partition))
 			continue;
 		if (str_eq(fault.worker, m->id))
 			found = describe_failure(at, fault.reason, &s->arena);
@@ -138,6 +140,11 @@ static const char *find_failure(struct svc *s, struct store_txn *txn, const stru
 {
 	if (m->kind != FSM_KIND_WORKER)
 		return find_failed_replica(s, txn, m);
+	const struct fsm_worker_history h = fsm_get_worker_history(txn, m->id);
+
+	if (h.verdict.blame != BLAME_NONE)
+		return arena_printf(&s->arena, "its %s is at fault: %s", blame_names[h.verdict.blame],
+		                    blame_verdict_describe(&h.verdict, &s->arena));
 	const char *found = find_failed_shard(s, txn, m);
 
 	if (!found)
@@ -172,6 +179,9 @@ static struct svc_condition drain_condition(struct svc *s, struct store_txn *txn
 	if (fsm_get_drain(txn, m->id, &drain) == 0 && drain.code.len > 0)
 		return condition_of("draining", SVC_LEVEL_WARNING,
 		                    arena_printf(&s->arena, "the drain is blocked: " STR_FMT, STR_ARG(drain.message)));
+	if (m->kind == FSM_KIND_WORKER)
+		return condition_of("draining", SVC_LEVEL_INFO,
+		                    "its shards move away, and it is forgotten once it stops");
 	return condition_of("draining", SVC_LEVEL_INFO, "its partitions move away, and then it is removed");
 }
 

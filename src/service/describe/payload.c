@@ -218,8 +218,8 @@ static bool is_flattened(const struct field *f)
 	return str_is(field_name(f), "member") || str_is(field_name(f), "at");
 }
 
-/* Format 2 nested a registration's fields in `member`, and a partition's in `at`. Readers written for 0.1.0 expect them
- * directly in `args`, so they appear in both places. */
+/* A payload nests a registration's fields in `member`, and a partition's in `at`. They also appear directly in `args`,
+ * so that readers find a topic or an id in the same place for every command. */
 static void put_nested_fields(struct json_writer *w, const struct record_type *top, const struct record_type *type,
                               const void *rec)
 {

@@ -7,7 +7,7 @@
 
 struct svc_payload {
 	const struct record_type *type;
-	_Alignas(uint64_t) unsigned char record[COMMAND_PAYLOAD_SIZE];
+	alignas(uint64_t) unsigned char record[COMMAND_PAYLOAD_SIZE];
 };
 
 /* False if this release cannot decode the command. The result borrows from the command and the arena. */

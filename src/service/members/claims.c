@@ -13,8 +13,7 @@ void svc_claim_record(struct svc_task *t, struct str id, struct str store_id)
 	struct store_txn *txn;
 	struct err e;
 
-	if (store_id.len == 0 || !svc_write_entry_enabled(t, CMD_STORE_CLAIM) ||
-	    fsm_read(&t->svc->reader, &txn, &e) != 0 || fsm_get_store_claim(txn, id, store_id))
+	if (store_id.len == 0 || fsm_read(&t->svc->reader, &txn, &e) != 0 || fsm_get_store_claim(txn, id, store_id))
 		return;
 	entry_builder_init(&b);
 	entry_builder_add(&b, CMD_STORE_CLAIM, &(struct cmd_store_claim){ id, store_id });

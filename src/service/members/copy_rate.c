@@ -5,9 +5,9 @@
 
 #define NAMED_BYTES_MAX 300 /* A warning has room for about this many bytes of ids. */
 
-void svc_put_copy_rate(const struct svc *s, struct str member, struct json_writer *w)
+void svc_put_copy_rate(const struct svc *s, struct store_txn *txn, struct str member, struct json_writer *w)
 {
-	const int64_t rate = svc_control_copy_rate(member, svc_setting(s->shared, FSM_SETTING_MAX_COPY_RATE));
+	const int64_t rate = svc_control_copy_rate(txn, member, svc_setting(s->shared, FSM_SETTING_MAX_COPY_RATE));
 
 	if (rate > 0)
 		json_field_i64(w, "max_copy_rate", rate);

@@ -8,7 +8,7 @@
 #include "service/write.h"
 
 /* Writes the field `max_copy_rate` if the member has a limit. Only the Raft leader knows it. */
-void svc_put_copy_rate(const struct svc *s, struct str member, struct json_writer *w);
+void svc_put_copy_rate(const struct svc *s, struct store_txn *txn, struct str member, struct json_writer *w);
 /* Warns of the members that can receive a move, and have not declared the feature `copy_rate`. */
 void svc_warn_of_ignored_copy_rate(struct svc_task *t, const struct fsm_members *members);
 

@@ -20,7 +20,7 @@ static int get_place(struct store_txn *txn, const struct lost_log *log, struct p
 enum svc_verdict svc_losses_add(struct svc_task *t, struct store_txn *txn, struct str member, struct record_list logs,
                                 struct svc_answer *a, int *rc)
 {
-	if (logs.count == 0 || !svc_write_entry_enabled(t, CMD_LOGS_LOST))
+	if (logs.count == 0)
 		return SVC_VERDICT_OK;
 
 	const struct lost_log *reported = logs.items;

@@ -6,6 +6,7 @@
 
 #include "base/prom.h"
 #include "fsm/workers/workers.h"
+#include "service/describe/condition.h"
 #include "service/members/members.h"
 
 #define NAMES_SHOWN 5
@@ -203,16 +204,68 @@ static void warn_of_last_worker(struct svc_task *t, struct store_txn *txn, const
 	FSM_EACH_MEMBER (m, workers) {
 		if (!is_listed(ids, m->id))
 			continue;
-		for (struct str rest = m->topics, name; fsm_names_next(&rest, &name);) {
-			if (fsm_get_topic(txn, name, &topic) != 0 || has_other_worker(workers, name, ids))
-				continue;
-			svc_write_warn(t, "last_worker", topic.partition_count,
-			               "no other worker can take the shards of " STR_FMT
-			               "; start one before you stop " STR_FMT,
-			               STR_ARG(name), STR_ARG(m->id));
-			return;
+		struct fsm_served_iter it = { .txn = txn, .topics = m->topics };
+		bool is_last = false;
+
+		while (!is_last && fsm_served_next(&it, &topic))
+			is_last = !has_other_worker(workers, topic.name, ids);
+		fsm_served_close(&it);
+		if (!is_last)
+			continue;
+		svc_write_warn(t, "last_worker", topic.partition_count,
+		               "no other worker can take the shards of " STR_FMT "; start one before you stop " STR_FMT,
+		               STR_ARG(topic.name), STR_ARG(m->id));
+		return;
+	}
+}
+
+static int predict_handover(struct svc_task *t, struct store_txn *txn, const struct fsm_members *members)
+{
+	const struct str_list ids = ((const struct maintenance_write *)t->data)->body.members;
+	uint64_t workers = 0, shards = 0, leaderships = 0;
+
+	for (size_t i = 0; i < ids.count; i++) {
+		struct fsm_member_counts counts;
+		const int rc = fsm_get_member_counts(txn, ids.items[i], &counts);
+
+		if (rc != 0)
+			return rc;
+		if (fsm_members_find_any(members, ids.items[i])->kind == FSM_KIND_WORKER) {
+			workers++;
+			shards += counts.owned;
+		} else {
+			leaderships += counts.leads;
 		}
 	}
+	if (workers < ids.count && leaderships == 0)
+		svc_write_predict(t, "leader_changes", "no leader changes, and no replica moves");
+	else if (workers < ids.count)
+		svc_write_predict(t, "leader_changes", "other replicas take over %s, and no replica moves",
+		                  svc_count(&t->arena, leaderships, "leadership"));
+	if (workers > 0 && shards == 0)
+		svc_write_predict(t, "moves", "no shard moves");
+	else if (workers > 0)
+		svc_write_predict(t, "moves", "this change moves %s to other workers",
+		                  svc_count(&t->arena, shards, "shard"));
+	return 0;
+}
+
+static void predict_return(struct svc_task *t, const struct fsm_members *members)
+{
+	const struct str_list ids = ((const struct maintenance_write *)t->data)->body.members;
+	uint64_t down = 0;
+
+	for (size_t i = 0; i < ids.count; i++)
+		down += svc_member_is_down(t->svc, fsm_members_find_any(members, ids.items[i]));
+	if (ids.count == 1)
+		svc_write_predict(t, "return", STR_FMT " returns to service, and must not be stopped any more",
+		                  STR_ARG(ids.items[0]));
+	else
+		svc_write_predict(t, "return", "%zu members return to service, and must not be stopped any more",
+		                  ids.count);
+	if (down > 0)
+		svc_write_predict(t, "still_down", "%s %s still down", svc_count(&t->arena, down, "member"),
+		                  down == 1 ? "is" : "are");
 }
 
 /* Loads the member table, and names an id that is not in it. */
@@ -232,8 +285,7 @@ static enum svc_verdict check_members(struct svc_task *t, const struct fsm_membe
 		               "member " STR_FMT " not found", STR_ARG(ids.items[i]));
 		return SVC_VERDICT_REFUSED;
 	}
-	/* Never start a maintenance that could not be ended. */
-	return svc_write_require_entry(t, CMD_MAINTENANCE_END, a);
+	return SVC_VERDICT_OK;
 }
 
 static enum svc_verdict start_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
@@ -258,6 +310,8 @@ static enum svc_verdict start_check(struct svc_task *t, struct store_txn *txn, s
 	if (w->command.ignore)
 		*rc = describe_risks(t, txn, members);
 	warn_of_last_worker(t, txn, members->workers);
+	if (*rc == 0 && t->rq.dry_run)
+		*rc = predict_handover(t, txn, members);
 	return *rc == 0 ? SVC_VERDICT_OK : SVC_VERDICT_FAILED;
 }
 
@@ -313,6 +367,7 @@ static enum svc_verdict stop_check(struct svc_task *t, struct store_txn *txn, st
 	const struct fsm_members *members;
 
 	RETURN_UNLESS_OK(check_members(t, &members, a, rc));
+	predict_return(t, members);
 	return svc_write_add(t, txn, CMD_MAINTENANCE_END, &cmd, a, rc);
 }
 

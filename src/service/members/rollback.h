@@ -8,8 +8,9 @@
 bool svc_names_predecessor(struct svc *s, const struct svc_request *rq);
 
 /* For the `check` of a broker's request, once the caller may act as `member`. A registration or heartbeat that names
- * this cluster and is ahead of it raises the alarm, whatever becomes of the request. Any other request that is ahead
- * is refused. `features` are the broker's. */
+ * this cluster and is ahead of it is recorded, whatever becomes of the request. It raises the alarm if the member holds
+ * partitions, and otherwise bars that member. Any other request that is ahead is refused. `features` are the broker's.
+ */
 enum svc_verdict svc_rollback_check(struct svc_task *t, struct store_txn *txn, struct str member, uint32_t features,
                                     struct svc_answer *a);
 /* If the request is such evidence, add the command that records it. */

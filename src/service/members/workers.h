@@ -9,19 +9,18 @@
  * from `txn`. */
 enum svc_verdict svc_worker_check(struct svc_task *t, struct store_txn *txn, struct fsm_member_extra *x,
                                   struct svc_answer *a, int *rc);
+/* For a heartbeat that has passed that check: follow a change of the grants under the worker's patterns. */
+enum svc_verdict svc_worker_add_topics(struct svc_task *t, struct store_txn *txn, const struct fsm_member_extra *x,
+                                       struct svc_answer *a, int *rc);
 /* ERR_NOTFOUND unless the path names a worker and the request has its session. */
 int svc_worker_load(const struct svc_task *t, struct store_txn *txn, struct fsm_member_extra *x);
 void svc_worker_fail_unknown(struct svc_task *t, struct svc_answer *a);
 uint64_t svc_worker_version(const struct fsm_member_extra *x);
 
 /* What the responses to a registration and to a heartbeat have in common. */
-struct svc_worker_terms {
-	struct member_timing timing;
-	bool accepts_states;     /* Every server knows the fields with which a heartbeat reports states. */
-	bool accepts_restarting; /* Every server knows that state. */
-	bool accepts_checking;   /* Every server knows that state. */
-};
-struct svc_worker_terms svc_worker_terms_of(struct svc_task *t, struct store_txn *txn);
-void svc_worker_put_terms(struct json_writer *w, const struct svc_worker_terms *terms);
+void svc_worker_put_terms(struct json_writer *w, const struct member_timing *timing, bool accepts_warming);
+/* The fields "ready" and "unready_reason", if the member is a worker and they are known. */
+void svc_worker_put_readiness(struct svc *s, struct json_writer *w, struct store_txn *txn, struct str id,
+                              const struct fsm_member_extra *x);
 
 #endif /* SERVICE_MEMBERS_WORKERS_H */

@@ -49,6 +49,29 @@ static void fill_ends(struct svc *s, struct str id, uint32_t p, struct fsm_repli
 		fsm_progress_fill(s->shared->leos, st->term, id, p, set);
 }
 
+/* A replica stays in sync for a while after its broker has gone down, and a user of the topic may not list members. */
+static void put_down(struct json_writer *w, const struct svc_partition *p)
+{
+	const struct str unreplicated[] = { p->owner.owner, p->owner.target };
+	const size_t count = p->set->count ? p->set->count : ARRAY_LEN(unreplicated);
+	size_t listed = 0;
+
+	for (size_t i = 0; i < count; i++) {
+		const struct str id = p->set->count ? p->set->items[i].id : unreplicated[i];
+		const struct fsm_member *m = id.len ? fsm_members_find_any(p->facts->members, id) : NULL;
+
+		if (!m || !svc_member_is_down(p->facts->svc, m))
+			continue;
+		if (listed++ == 0) {
+			json_key(w, "down");
+			json_begin_array(w);
+		}
+		json_put_str(w, id);
+	}
+	if (listed > 0)
+		json_end_array(w);
+}
+
 /* The state "owner_dead" needs no fault beside it. */
 static int put_assignment(struct json_writer *w, const struct svc_topic_facts *f, struct str id, uint32_t number,
                           const struct fsm_replicas *set, struct svc_state *state)
@@ -69,6 +92,7 @@ static int put_assignment(struct json_writer *w, const struct svc_topic_facts *f
 	if (is_alive)
 		fsm_write_fault(w, p.leader_fault);
 	*state = svc_partition_state(&p);
+	put_down(w, &p);
 	svc_write_condition(w, "condition", state->condition);
 	json_end_object(w);
 	return 0;

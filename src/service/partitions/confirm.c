@@ -50,7 +50,7 @@ static bool withhold(struct svc *s, struct store_txn *txn, const struct svc_requ
 	const char *doubt = keeps ? NULL : find_doubt(s, txn, rq, exists && rq->id.p);
 
 	if (rq->member.p && fsm_member_is_ahead(txn, rq->member))
-		doubt = "the cluster was rolled back";
+		doubt = "this member has reported that the cluster was rolled back";
 	else if (rq->seen_index > a->index)
 		doubt = "the cluster is behind seen_index, so it was rolled back";
 	else if (!doubt && !keeps && exists && rq->op == SVC_CONFIRM_PARTITION &&

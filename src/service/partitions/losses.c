@@ -49,7 +49,6 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	struct loss_write *w = t->data;
 	struct fsm_topic stored;
 
-	RETURN_UNLESS_OK(svc_write_require_entry(t, CMD_LOSS_ACCEPT, a));
 	RETURN_UNLESS_OK(svc_partition_load(t, txn, &w->plan, w->body.topic_id, &stored, a, rc));
 	const struct lost_log log = { w->plan.topic.name, w->plan.topic.id, (uint32_t)t->rq.partition };
 

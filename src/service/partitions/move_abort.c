@@ -24,6 +24,15 @@ static void abort_intents(struct svc_task *t, struct json_writer *w)
 	}
 }
 
+static void predict(struct svc_task *t, struct store_txn *txn)
+{
+	const struct fsm_moves *moves = &((const struct abort_write *)t->data)->moves;
+
+	svc_aborts_predict(t, txn, moves);
+	if (moves->count > 0)
+		svc_write_predict(t, "replans", "unless the rebalance is paused, it may start other moves");
+}
+
 static void put_aborted(struct svc_task *t, struct json_writer *w)
 {
 	static const struct fsm_members none; /* Every status is then not_a_member. */
@@ -84,13 +93,19 @@ static enum svc_verdict abort_check(struct svc_task *t, struct store_txn *txn, s
 	if (i == moves->count)
 		return svc_write_refuse(t, i ? FSM_MOVE_CHANGED : FSM_NO_MOVE, "", a);
 	*moves = (struct fsm_moves){ &moves->items[i], 1, false };
-	if (moves->items->kind == FSM_MOVE_OWNER)
-		return svc_aborts_add_owner_move(t, txn, moves->items, a, rc);
+	const struct fsm_move *m = moves->items;
+
+	predict(t, txn);
+	if (m->kind == FSM_MOVE_OWNER) {
+		const struct cmd_move_abort_if cmd = { m->topic, m->partition, m->topic_id, m->move_id };
+
+		return svc_write_add(t, txn, CMD_MOVE_ABORT_IF, &cmd, a, rc);
+	}
 	if (!t->write->rights->is_admin) {
 		svc_fail(a, 403, "forbidden", NULL, "admin privileges required to abort the move of a replica");
 		return SVC_VERDICT_REFUSED;
 	}
-	struct cmd_move_cancel cmd = fsm_move_cancel_command(moves->items);
+	struct cmd_move_cancel cmd = fsm_move_cancel_command(m);
 
 	cmd.if_in_flight = false; /* The request must fail if the move has ended meanwhile. */
 	return svc_write_add(t, txn, CMD_MOVE_CANCEL, &cmd, a, rc);
@@ -140,9 +155,7 @@ static enum svc_verdict abort_all_check(struct svc_task *t, struct store_txn *tx
 	struct abort_write *w = t->data;
 
 	RETURN_UNLESS_OK(svc_aborts_add(t, txn, svc_move_is_abortable, &w->moves, a, rc));
-	/* If the only moves are those of replicas, which older servers cannot abort, the request fails. */
-	if (svc_write_is_empty(t) && w->moves.more)
-		return svc_write_require_entry(t, CMD_MOVE_CANCEL, a);
+	predict(t, txn);
 	return SVC_VERDICT_OK;
 }
 

@@ -8,6 +8,8 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
+#include "fsm/workers/stops.h"
+#include "fsm/workers/warmups.h"
 #include "service/members/copy_rate.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
@@ -37,6 +39,16 @@ uint64_t svc_handover_stuck_s(struct svc *s, struct store_txn *txn, struct str t
 
 	/* The move of a shard that waits for the others to stop is not its owner's fault. */
 	return age_ms == 0 || fsm_topic_is_growing(txn, topic) ? 0 : seconds_if_stuck(s, age_ms);
+}
+
+uint64_t svc_recall_stuck_s(struct svc *s, struct store_txn *txn, struct str topic, uint32_t partition)
+{
+	const uint64_t now_ms = fsm_steady_ms(s->shared->fsm);
+	uint64_t since_ms;
+
+	if (!fsm_shard_is_recalled(txn, topic, partition, &since_ms) || now_ms <= since_ms)
+		return 0;
+	return seconds_if_stuck(s, now_ms - since_ms);
 }
 
 uint64_t svc_growth_stuck_s(struct svc *s, const struct fsm_outdated_shard *shard)
@@ -124,6 +136,14 @@ static void put_progress(struct json_writer *w, const struct fsm_move *m, struct
 	json_end_object(w);
 }
 
+static void put_warmup(struct json_writer *w, struct svc *s, struct store_txn *txn, const struct fsm_move *m)
+{
+	const struct opt_u64 age_ms = fsm_warmup_age_ms(txn, m->topic, m->partition, fsm_steady_ms(s->shared->fsm));
+
+	if (age_ms.set)
+		json_field_u64(w, "warming_s", age_ms.value / 1000);
+}
+
 void svc_put_move(struct json_writer *w, struct svc *s, struct store_txn *txn, const struct fsm_move *m,
                   const struct fsm_members *members, bool detail)
 {
@@ -156,8 +176,10 @@ void svc_put_move(struct json_writer *w, struct svc *s, struct store_txn *txn, c
 		json_field_bool(w, "pinned", true);
 	if (txn)
 		put_progress(w, m, svc_move_status(s, txn, m));
+	if (txn)
+		put_warmup(w, s, txn, m);
 	if (txn && target && (target->features & BROKER_COPY_RATE))
-		svc_put_copy_rate(s, m->target, w);
+		svc_put_copy_rate(s, txn, m->target, w);
 	if (m->kind != FSM_MOVE_OWNER) {
 		json_field_cstr(w, "kind", fsm_move_kind_names[m->kind]);
 		json_field_str(w, "source", m->source);

@@ -12,6 +12,8 @@ struct fsm_move_status svc_move_status(struct svc *s, struct store_txn *txn, con
 /* For how many seconds the owner has failed to release the shard for this move. 0 until that is move_stall_s. */
 uint64_t svc_handover_stuck_s(struct svc *s, struct store_txn *txn, struct str topic, uint32_t partition,
                               raft_index move_id);
+/* The same for a shard that a stop or a restart has recalled. */
+uint64_t svc_recall_stuck_s(struct svc *s, struct store_txn *txn, struct str topic, uint32_t partition);
 struct fsm_outdated_shard;
 /* The same for a shard that must stop because its topic has grown. */
 uint64_t svc_growth_stuck_s(struct svc *s, const struct fsm_outdated_shard *shard);

@@ -92,13 +92,11 @@ int svc_report_load(struct store_txn *txn, const struct svc_report *item, struct
 /* No limit in offsets suits both a quiet and a busy partition, so there is none unless an operator has set one. */
 static uint64_t lag_of(struct svc_task *t, const struct reported *at)
 {
-	const int64_t flag = t->svc->shared->flags[FSM_SETTING_REPLICA_LAG];
-	const int64_t limit = fsm_setting_value(t->svc->shared->fsm, FSM_SETTING_REPLICA_LAG,
-	                                        flag == fsm_settings[FSM_SETTING_REPLICA_LAG].value ? -1 : flag);
+	const int64_t limit = svc_setting(t->svc->shared, FSM_SETTING_REPLICA_LAG);
 
 	if (at->topic->extra.replica_lag > 0)
 		return (uint64_t)at->topic->extra.replica_lag;
-	return limit < 0 || (at->features & BROKER_BYTE_OFFSETS) ? UINT64_MAX : (uint64_t)limit;
+	return limit == 0 || (at->features & BROKER_BYTE_OFFSETS) ? UINT64_MAX : (uint64_t)limit;
 }
 
 bool svc_report_must_end_eligibility(const struct reported *at)
@@ -168,9 +166,9 @@ static void note_wait(struct svc_task *t, const struct reported *at, const struc
 }
 
 /* The first report of an overdue leader ends a fault, which the watchers of its routes must learn. */
-static bool must_raise_version(const struct svc_reports *all, const struct fsm_member *leader)
+static bool must_raise_version(const struct fsm_member *leader)
 {
-	return !all->can_confirm || !leader || leader->observed.overdue;
+	return !leader || leader->observed.overdue;
 }
 
 static void decide(struct svc_task *t, const struct fsm_members *members, const struct reported *at,
@@ -205,7 +203,7 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 	    .is_silent = follower && follower->broker_status == FSM_BROKER_SILENT,
 	    .may_evict_silent = all->evictions < EVICTIONS_MAX,
 	    .is_first = is_first,
-	    .first_needs_version = is_first && must_raise_version(all, fsm_members_find(members, at->owner.owner)),
+	    .first_needs_version = is_first && must_raise_version(fsm_members_find(members, at->owner.owner)),
 	});
 
 	r->command = (struct cmd_replica_report){
@@ -257,7 +255,7 @@ static uint64_t released_version(const struct svc_reports *all, struct store_txn
 {
 	const struct fsm_former filter = { .topic = r->topic, .partition = (uint32_t)r->partition.value };
 
-	if (!all->has_former || !all->can_confirm || !fsm_find_former(txn, filter, NULL))
+	if (!all->has_former || !fsm_find_former(txn, filter, NULL))
 		return 0;
 	if (!(at->features & BROKER_QUORUM_ACKS))
 		return at->owner.version;

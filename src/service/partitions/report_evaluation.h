@@ -37,8 +37,6 @@ struct svc_reports {
 	struct str response;           /* written during the check, if the entry changes no partition */
 	size_t count;
 	unsigned policy_calls, evictions;
-	bool fenced;        /* some report uses a field that 0.1.0 lacks */
-	bool can_confirm;   /* every server has CMD_LEADER_CONFIRM */
 	bool has_former;    /* some partition has a former replica */
 	bool planning;      /* the response is for SVC_INDEX_PLANNED */
 	struct str sender;  /* the calling member; p is NULL for an operator or a server */

@@ -1,5 +1,6 @@
 /* The tests of states.def. Each may rely on the rows above it, and changes `state` only if it returns true. */
 #include "service/partitions/states.h"
+#include "fsm/workers/failures.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -9,8 +10,10 @@
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/losses.h"
 #include "fsm/serving/withheld.h"
+#include "fsm/workers/endings.h"
 #include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
+#include "fsm/workers/warmups.h"
 #include "fsm/workers/workers.h"
 #include "service/partitions/moves.h"
 
@@ -188,11 +191,41 @@ static bool is_unplaced_shard(const struct svc_partition *p, struct svc_state *s
 	return p->facts->topic.stateless && is_unplaced(p, state);
 }
 
+static bool is_stopped_shard(const struct svc_partition *p, struct svc_state *state)
+{
+	if (!p->facts->topic.stopped || p->owner.owner.len > 0)
+		return false;
+	state->cause = "the topic is stopped";
+	return true;
+}
+
 static bool is_fenced_shard(const struct svc_partition *p, struct svc_state *state)
 {
 	if (!p->facts->topic.stateless || p->owner.owner.len > 0 || !fsm_is_fenced(p->facts->txn, p->facts->topic.name))
 		return false;
+	struct fsm_ending_shard ending;
+
 	state->cause = "workers of a deleted topic of this name, or of an earlier cluster, may still hold leases";
+	if (fsm_first_ending_shard(p->facts->txn, p->facts->topic.name, &ending) == 0) {
+		state->blocker = ending.owner;
+		state->cause =
+		    arena_printf(p->facts->arena, STR_FMT " is still stopping a shard of a deleted topic of this name",
+		                 STR_ARG(ending.owner));
+	}
+	return true;
+}
+
+static bool is_resting_shard(const struct svc_partition *p, struct svc_state *state)
+{
+	const struct svc_topic_facts *f = p->facts;
+
+	if (!f->topic.stateless || p->owner.owner.len > 0 ||
+	    fsm_get_run(f->txn, f->topic.name, p->number).state != SHARD_FAILED)
+		return false;
+	const struct fsm_shard_history h = fsm_get_shard_history(f->txn, f->topic.name, p->number);
+
+	state->cause =
+	    h.paused_until_ms ? blame_verdict_describe(&h.verdict, f->arena) : "it has failed, and has no worker";
 	return true;
 }
 
@@ -231,6 +264,32 @@ static bool is_growth_stuck(const struct svc_partition *p, struct svc_state *sta
 	       is_growing(p, state);
 }
 
+static bool is_recalled(const struct svc_partition *p, struct svc_state *state)
+{
+	const struct svc_topic_facts *f = p->facts;
+
+	if (!f->topic.stateless || !fsm_shard_is_recalled(f->txn, f->topic.name, p->number, NULL))
+		return false;
+	state->blocker = p->owner.owner;
+	const char *reason = "it is being restarted";
+
+	if (f->topic.stopped)
+		reason = "the topic was stopped";
+	else if (!fsm_worker_serves(f->txn, p->owner.owner, f->topic.name))
+		reason = "that worker has lost its grant on the topic";
+	state->cause =
+	    arena_printf(f->arena, "it is stopping on " STR_FMT ", because %s", STR_ARG(p->owner.owner), reason);
+	return true;
+}
+
+static bool is_recall_stuck(const struct svc_partition *p, struct svc_state *state)
+{
+	const struct svc_topic_facts *f = p->facts;
+
+	return f->topic.stateless && svc_recall_stuck_s(f->svc, f->txn, f->topic.name, p->number) > 0 &&
+	       is_recalled(p, state);
+}
+
 static bool is_handover_stuck(const struct svc_partition *p, struct svc_state *state)
 {
 	const struct svc_topic_facts *f = p->facts;
@@ -247,6 +306,17 @@ static bool is_handover_stuck(const struct svc_partition *p, struct svc_state *s
 	return true;
 }
 
+static bool is_target_warming(const struct svc_partition *p, struct svc_state *state)
+{
+	const struct svc_topic_facts *f = p->facts;
+
+	if (!f->topic.stateless || fsm_get_warmup_phase(f->txn, f->topic.name, p->number) != FSM_WARMUP_ACTIVE)
+		return false;
+	state->blocker = p->owner.target;
+	state->cause = arena_printf(f->arena, "it is warming up on " STR_FMT, STR_ARG(p->owner.target));
+	return true;
+}
+
 static bool is_handed_over(const struct svc_partition *p, struct svc_state *state)
 {
 	return p->facts->topic.stateless && is_moving(p, state);
@@ -258,7 +328,10 @@ static bool is_starting_shard(const struct svc_partition *p, struct svc_state *s
 		return false;
 	state->blocker = p->owner.owner;
 	state->fault = p->leader_fault;
-	state->cause = arena_printf(p->facts->arena, "it is starting on " STR_FMT, STR_ARG(p->owner.owner));
+	const bool is_warming = fsm_get_run(p->facts->txn, p->facts->topic.name, p->number).is_warming;
+
+	state->cause = arena_printf(p->facts->arena, "it is %s on " STR_FMT, is_warming ? "warming up" : "starting",
+	                            STR_ARG(p->owner.owner));
 	return true;
 }
 
@@ -267,8 +340,16 @@ static bool is_retried_shard(const struct svc_partition *p, struct svc_state *st
 	const struct svc_topic_facts *f = p->facts;
 	struct fsm_shard_fault fault;
 
-	if (!f->topic.stateless ||
-	    !fsm_get_shard_fault(f->txn, f->topic.name, p->number, fsm_steady_ms(f->svc->shared->fsm), &fault))
+	if (!f->topic.stateless)
+		return false;
+	const struct fsm_shard_history h = fsm_get_shard_history(f->txn, f->topic.name, p->number);
+
+	if (h.verdict.blame == BLAME_SHARD) {
+		state->cause =
+		    arena_printf(f->arena, "the shard is at fault: %s", blame_verdict_describe(&h.verdict, f->arena));
+		return true;
+	}
+	if (!fsm_get_shard_fault(f->txn, f->topic.name, p->number, fsm_steady_ms(f->svc->shared->fsm), &fault))
 		return false;
 	state->cause = arena_printf(f->arena, "the shard failed on " STR_FMT ": " STR_FMT, STR_ARG(fault.worker),
 	                            STR_ARG(fault.reason));

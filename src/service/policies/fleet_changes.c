@@ -26,7 +26,7 @@ static void list_changes(const struct fsm_fleet *before, const struct fsm_fleet 
 	/* A map is sorted by key. */
 	static const enum fsm_fleet_setting order[] = { FSM_FLEET_MAX_DISK, FSM_FLEET_POOL_TAG, FSM_FLEET_SITE_TAG,
 		                                        FSM_FLEET_SUBSITE_TAGS, FSM_FLEET_WEIGHT_TAG };
-	_Static_assert(ARRAY_LEN(order) == FSM_FLEET_COUNT, "every setting is listed");
+	static_assert(ARRAY_LEN(order) == FSM_FLEET_COUNT, "every setting is listed");
 
 	*out = (struct svc_fleet_changes){ { stored, 0 }, { replaced, 0 }, *after };
 	for (size_t i = 0; i < FSM_FLEET_COUNT; i++) {

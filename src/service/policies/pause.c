@@ -10,6 +10,15 @@ struct pause_write {
 	struct fsm_moves aborted;
 };
 
+static const char *const stops[POLICY_KIND_COUNT] = {
+	[POLICY_PLACEMENT] = "new partitions get no owner",
+	[POLICY_REBALANCE] = "no move starts, not even to repair a replica or drain a member",
+	[POLICY_FAILOVER] = "a partition whose leader fails stays offline",
+	[POLICY_LIVENESS] = "no member is marked dead",
+	[POLICY_DRAIN] = "a drained member is not removed",
+	[POLICY_ADMISSION] = "every authorised request is admitted",
+};
+
 static bool check_kind(struct svc_task *t, struct svc_answer *a)
 {
 	enum policy_kind kind;
@@ -38,6 +47,18 @@ static bool pause_parse(struct svc_task *t, struct svc_answer *a)
 	       svc_bad_field(a, "abort_moves", "abort_moves: only valid when pausing rebalance");
 }
 
+static void predict(struct svc_task *t)
+{
+	enum policy_kind kind;
+
+	if (!policy_kind_find(t->rq.kind, &kind) || !stops[kind])
+		return;
+	if (t->rq.op == SVC_CONTROL_PAUSE)
+		svc_write_predict(t, "pause", "while %s is paused, %s", policy_kind_name(kind), stops[kind]);
+	else
+		svc_write_predict(t, "resume", "the %s policy runs again at once", policy_kind_name(kind));
+}
+
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct pause_write *w = t->data;
@@ -52,7 +73,10 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 
 	RETURN_UNLESS_OK(svc_write_add(t, txn, CMD_CONTROL_PAUSE, &cmd, a, rc));
 	if (b->abort_moves.value)
-		return svc_aborts_add(t, txn, svc_move_is_abortable, &w->aborted, a, rc);
+		RETURN_UNLESS_OK(svc_aborts_add(t, txn, svc_move_is_abortable, &w->aborted, a, rc));
+	predict(t);
+	if (b->abort_moves.value)
+		svc_aborts_predict(t, txn, &w->aborted);
 	return SVC_VERDICT_OK;
 }
 

@@ -1,7 +1,9 @@
 /* Return policies to earlier versions, or to their files or the built-in ones.
  *
  * Each policy gets its own command, and so its own version number. The commands share one entry, which makes a rollback
- * of several policies atomic without an entry type that older servers lack. */
+ * of several policies atomic. */
+#include <string.h>
+
 #include "fsm/policies/policies.h"
 #include "service/policies/policies.h"
 
@@ -37,7 +39,15 @@ struct rollback {
 	struct opt_u64 expected_version;
 	uint64_t first_version;         /* of those that this write creates */
 	struct svc_fleet_changes fleet; /* of the placement policy */
+	struct svc_policy_call call;
 };
+
+static void cleanup(struct svc_task *t)
+{
+	struct rollback *r = t->data;
+
+	svc_policy_call_clear(&r->call);
+}
 
 static bool check_note(struct str note, struct svc_answer *a)
 {
@@ -121,18 +131,11 @@ static struct cmd_policy_return command_of(const struct svc_task *t, size_t i)
 	return cmd;
 }
 
-static unsigned type_of(const struct cmd_policy_return *cmd)
-{
-	if (cmd->settings.count > 0 || str_is(cmd->kind, policy_kind_name(POLICY_LAYOUT)))
-		return CMD_POLICY_RETURN_4;
-	return CMD_POLICY_RETURN;
-}
-
 static enum svc_verdict add_target(struct svc_task *t, struct store_txn *txn, size_t i, struct svc_answer *a, int *rc)
 {
 	struct rollback *r = t->data;
 
-	if (has_kind(&r->targets[i], POLICY_PLACEMENT) && svc_write_entry_enabled(t, CMD_POLICY_RETURN_4)) {
+	if (has_kind(&r->targets[i], POLICY_PLACEMENT)) {
 		*rc = svc_fleet_changes_of_rollback(txn, r->targets[i].version, &t->arena, &r->fleet);
 		if (*rc)
 			return SVC_VERDICT_FAILED;
@@ -140,12 +143,36 @@ static enum svc_verdict add_target(struct svc_task *t, struct store_txn *txn, si
 	struct cmd_policy_return cmd = command_of(t, i);
 
 	if (i == 0)
-		return svc_write_add(t, txn, type_of(&cmd), &cmd, a, rc);
-	RETURN_UNLESS_OK(svc_write_add_dependent(t, type_of(&cmd), &cmd, a));
+		return svc_write_add(t, txn, CMD_POLICY_RETURN_4, &cmd, a, rc);
+	RETURN_UNLESS_OK(svc_write_add_dependent(t, CMD_POLICY_RETURN_4, &cmd, a));
 	/* The earlier commands concern other kinds, and affect only this one's number. So the rest of it can be
 	 * validated as if it came first, which lets a dry run report an unknown version. */
 	cmd.version = r->first_version;
-	return svc_write_validate(t, txn, type_of(&cmd), &cmd, a, rc);
+	return svc_write_validate(t, txn, CMD_POLICY_RETURN_4, &cmd, a, rc);
+}
+
+/* An earlier release may have stored the version. It only has to load: unlike a push it gets no trial run, because a
+ * rollback is the way out of an incident. */
+static enum svc_verdict check_loads(struct svc_task *t, struct svc_answer *a)
+{
+	struct rollback *r = t->data;
+	struct opt_u64 versions[POLICY_KIND_COUNT] = { 0 };
+	bool has_source = false;
+
+	if (r->call.answered)
+		return r->call.question->result == SVC_POLICY_YES ? SVC_VERDICT_OK
+		                                                  : svc_policy_fail(r->call.question, a);
+	for (size_t i = 0; i < r->count; i++) {
+		enum policy_kind kind;
+
+		(void)policy_kind_find(r->targets[i].kind, &kind); /* validated by parse */
+		versions[kind] = (struct opt_u64){ .set = true, .value = r->targets[i].version };
+		has_source |= r->targets[i].version > 0 || svc_control_has_file(kind);
+	}
+	if (!has_source)
+		return SVC_VERDICT_OK;
+	memcpy(svc_policy_call_init(&r->call, SVC_ASK_ROLLBACK)->versions, versions, sizeof(versions));
+	return svc_policy_call_defer(t, &r->call);
 }
 
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
@@ -161,6 +188,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	if (*rc)
 		return SVC_VERDICT_FAILED;
 	r->first_version++;
+	RETURN_UNLESS_OK(check_loads(t, a));
 	for (size_t i = 0; i < r->count; i++)
 		RETURN_UNLESS_OK(add_target(t, txn, i, a, rc));
 	return SVC_VERDICT_OK;
@@ -207,7 +235,7 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 #define ROLLBACK_KIND(parse_)                                                                                          \
 	{                                                                                                              \
 		.state_size = sizeof(struct rollback), .uses_reserve = true, .parse = (parse_), .check = check,        \
-		.intents = intents, .answer = answer,                                                                  \
+		.cleanup = cleanup, .intents = intents, .answer = answer,                                              \
 	}
 
 const struct svc_write_kind svc_policy_delete_kind = ROLLBACK_KIND(delete_parse);

@@ -30,7 +30,9 @@ struct survey {
 	struct arena arena;
 	struct json_list waiting, differences, deletable, witnesses, settings;
 	struct json_list retained; /* the ids of the requested topic that have a record */
-	struct json_list needed;   /* those of `waiting` whose records a finish could lose */
+	struct json_list stateless,
+	    missing;             /* after a restore: those topics, and the unknown ones that workers ask for */
+	struct json_list needed; /* those of `waiting` whose records a finish could lose */
 	uint64_t counts[DIFFERENCE_COUNT];
 	uint64_t at_risk; /* logs that may hold records which the partition's leader lacks */
 	uint64_t

@@ -144,6 +144,10 @@ static bool refuse_unsafe(const struct recovery_write *w, raft_index index, stru
 	else if (guarded && s->hold.rolled_back)
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "the cluster was rolled back; stop it and run `veena recover`, or set accept_data_loss");
+	else if (guarded && fsm_has_unproven_reports(s->txn))
+		svc_fail_write(a, 409, "data_loss", "none", index,
+		               "a broker reports that the cluster was rolled back; if it was, stop it and run `veena "
+		               "recover`, and otherwise set accept_data_loss");
 	else if (guarded && ((s->at_risk && !SIM_FAULT("finish-ignores-risk")) || s->needed.count))
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "%" PRIu64 " log(s) hold records that were not adopted, and %" PRIu64
@@ -215,7 +219,8 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 		return SVC_VERDICT_FAILED;
 	if (refuse_unsafe(w, index, a))
 		return SVC_VERDICT_REFUSED;
-	if (t->rq.op == SVC_RECOVERY_FINISH && !s->more && (s->hold.index || s->hold.rolled_back))
+	if (t->rq.op == SVC_RECOVERY_FINISH && !s->more &&
+	    (s->hold.index || s->hold.rolled_back || fsm_has_unproven_reports(txn)))
 		entry_builder_add(&s->commands, CMD_RECOVERY_FINISH, &(struct cmd_recovery_finish){ s->hold.evidence });
 	s->more |= s->hold.rolled_back && s->hold.held > 0; /* The first request only dismisses the rollback. */
 	if (t->rq.dry_run)                                  /* Its survey builds no commands. */

@@ -64,9 +64,9 @@ static bool derive(struct keyring_key *k, struct str secret, struct str salt)
 	return ok;
 }
 
-int keyring_init(struct keyring *k, const struct net_secrets *s, struct str salt, bool migrated, struct err *e)
+int keyring_init(struct keyring *k, const struct net_secrets *s, struct str salt, struct err *e)
 {
-	const bool raw = s->current_raw.len > 0 && (!migrated || s->current.len < KEYRING_SECRET_MIN);
+	const bool raw = s->current_raw.len > 0 && s->current.len < KEYRING_SECRET_MIN;
 
 	memset(k, 0, sizeof(*k));
 	if (derive(raw ? &k->alternate : &k->current, s->current, salt) &&

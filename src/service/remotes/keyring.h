@@ -10,7 +10,6 @@
 #ifndef SERVICE_REMOTES_KEYRING_H
 #define SERVICE_REMOTES_KEYRING_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -36,10 +35,8 @@ struct keyring {
 };
 
 bool keyring_may_seal(const struct net_secrets *s); /* is there a secret, and is it long enough? */
-/* ERR_SYSTEM: the library failed. The caller asked keyring_may_seal. Until the state is `migrated` to format 2,
- * the current key is the one that 0.1.0 derives, so that its servers can decrypt. */
-MUST_CHECK int keyring_init(struct keyring *k, const struct net_secrets *s, struct str salt, bool migrated,
-                            struct err *e);
+/* ERR_SYSTEM: the library failed. The caller asked keyring_may_seal. */
+MUST_CHECK int keyring_init(struct keyring *k, const struct net_secrets *s, struct str salt, struct err *e);
 bool keyring_is_of_current_secret(const struct keyring *k, struct str version);
 void keyring_wipe(struct keyring *k);
 

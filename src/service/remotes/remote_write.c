@@ -8,7 +8,6 @@
 
 #include "base/clock.h"
 #include "base/rand.h"
-#include "fsm/formats.h"
 #include "service/remotes/remotes.h"
 #include "service/write.h"
 
@@ -95,8 +94,7 @@ static enum svc_verdict load_ring(struct svc_task *t, struct store_txn *txn, str
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
 	r->brings_salt = keys.salt.len == 0;
-	*rc = keyring_init(ring, secrets, r->brings_salt ? (struct str){ r->salt, sizeof(r->salt) } : keys.salt,
-	                   fsm_is_migrated(txn, FSM_FORMAT_2), &e);
+	*rc = keyring_init(ring, secrets, r->brings_salt ? (struct str){ r->salt, sizeof(r->salt) } : keys.salt, &e);
 	return *rc == 0 ? SVC_VERDICT_OK : SVC_VERDICT_FAILED;
 }
 

@@ -6,7 +6,6 @@
 
 #include "base/clock.h"
 #include "fsm/changes/changes.h"
-#include "fsm/formats.h"
 #include "fsm/topics/topics.h"
 
 bool svc_remotes_allowed(const struct svc *s, struct svc_answer *a)
@@ -141,7 +140,7 @@ static int open_view(struct svc *s, struct store_txn *txn, struct view *v)
 		rc = fsm_get_domain_version(txn, FSM_DOMAIN_REMOTES, &v->changed);
 	if (rc != 0 || v->keys.salt.len == 0 || !keyring_may_seal(secrets))
 		return rc;
-	rc = keyring_init(&v->ring, secrets, v->keys.salt, fsm_is_migrated(txn, FSM_FORMAT_2), &e);
+	rc = keyring_init(&v->ring, secrets, v->keys.salt, &e);
 	v->has_ring = rc == 0;
 	return rc;
 }

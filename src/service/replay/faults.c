@@ -1,4 +1,5 @@
-/* List the faults that a replay cannot repeat: those of single partitions, and a time without a quorum. */
+/* List the faults that a replay cannot repeat: those of single partitions, and a time without a quorum. See
+ * shard_failures.c for the part of a shard's failure that it does repeat. */
 #include "service/replay/incident.h"
 
 #include <inttypes.h>
@@ -24,17 +25,6 @@ struct fault {
 	struct str member, reason;
 	uint64_t start_s; /* how long a slow start took */
 };
-
-/* A worker that reports no states only gives the shard up, with an error. */
-static bool find_release_error(const struct incident_change *c, struct str topic, uint32_t partition, struct fault *out)
-{
-	struct fsm_shard_fault now, earlier = { 0 };
-	if (!fsm_get_shard_fault(c->after.txn, topic, partition, 0, &now) ||
-	    (fsm_get_shard_fault(c->before.txn, topic, partition, 0, &earlier) && earlier.steady_ms == now.steady_ms))
-		return false;
-	*out = (struct fault){ FAULT_FAILURE, now.worker, now.reason, 0 };
-	return true;
-}
 
 /* A fault of the whole member has an event of its own, and a takeover is no fault. */
 static bool find_leader_fault(const struct incident_state *s, const struct fsm_topic *t, uint32_t p, struct fault *out)
@@ -80,7 +70,7 @@ static bool find_start(const struct incident_change *c, struct str topic, uint32
 		*out = (struct fault){ FAULT_RESTART, owner, STR_LIT(""), 0 };
 		return true;
 	}
-	if (before.state != SHARD_STARTING || after.state != SHARD_RUNNING ||
+	if (before.state != SHARD_STARTING || before.is_warming || after.state != SHARD_RUNNING ||
 	    fsm_get_clock_offset(c->after.txn, &offset_ms) != 0 ||
 	    c->time_ms - offset_ms <= before.started_ms + SLOW_START_MS)
 		return false;
@@ -97,7 +87,7 @@ static bool find_fault(const struct incident_change *c, const struct fsm_topic *
 	if (!c->before.txn) /* It is the period's start. */
 		return false;
 	if (t->stateless)
-		return find_release_error(c, t->name, p, out) || find_start(c, t->name, p, out);
+		return find_start(c, t->name, p, out);
 	return find_follower_fault(c, t->name, p, out);
 }
 

@@ -9,6 +9,7 @@
 #include "fsm/formats.h"
 #include "fsm/reader.h"
 #include "fsm/topics/topics.h"
+#include "fsm/workers/workers.h"
 #include "node/heartbeats.h"
 #include "node/snapshot/past.h"
 #include "service/hooks.h"
@@ -42,7 +43,6 @@ struct incident *incident_new(const struct incident_options *o)
 	in->o = *o;
 	in->w.out = &in->response;
 	in->events.flags = o->flags;
-	in->events.command_format = o->command_format;
 	in->events.w.out = &in->event_list;
 	in->outcome.dead_marks.out = &in->dead_marks;
 	return in;
@@ -76,6 +76,7 @@ void incident_free(struct incident *in)
 static int read_state(struct fsm_reader *reader, struct incident_state *out, struct err *e)
 {
 	const int rc = fsm_read(reader, &out->txn, e);
+	out->fsm = reader->fsm;
 	return rc ? rc : fsm_reader_members(reader, &out->members, e);
 }
 
@@ -96,6 +97,22 @@ static int write_stateless_topics(struct incident *in, struct store_txn *txn)
 	fsm_topic_iter_close(&it);
 	json_end_array(&in->w);
 	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* The groups show only the topics that exist at the start, so a replay needs these to find the workers of a new one. */
+static void write_worker_patterns(struct incident *in, const struct fsm_members *workers)
+{
+	json_key(&in->w, "worker_patterns");
+	json_begin_object(&in->w);
+	FSM_EACH_MEMBER (m, workers) {
+		json_key_str(&in->w, m->id);
+		json_begin_array(&in->w);
+		for (struct str rest = m->topics, pattern; fsm_names_next(&rest, &pattern);)
+			if (pattern_has_wildcard(pattern))
+				json_put_str(&in->w, pattern);
+		json_end_array(&in->w);
+	}
+	json_end_object(&in->w);
 }
 
 static void write_policies(struct incident *in, struct store_txn *txn)
@@ -128,6 +145,7 @@ static int begin_period(struct incident *in, const struct incident_state *state,
 		return err_set(e, ERR_INVALID, "the state is too large");
 	if (rc == 0)
 		rc = write_stateless_topics(in, state->txn);
+	write_worker_patterns(in, state->members->workers);
 	write_policies(in, state->txn);
 	json_begin_array(&in->events.w);
 	json_begin_array(&in->outcome.dead_marks);
@@ -290,7 +308,7 @@ static int apply_observed(struct incident *in, const struct entry *first, struct
 		rc = incident_write_events(&in->events, c, in->fsm);
 	if (rc)
 		return rc;
-	incident_count_decisions(&in->outcome, c);
+	incident_count_decisions(&in->outcome, &in->events, c);
 	return incident_count_health(&in->outcome, &in->events, c);
 }
 

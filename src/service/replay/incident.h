@@ -18,8 +18,7 @@
 
 struct incident_options {
 	struct node *node;
-	const int64_t *flags;    /* the values of the settings that are not stored */
-	uint32_t command_format; /* that of a `veena` command, which rejects later settings; 0 for any other client */
+	const int64_t *flags; /* the values of the settings that are not stored */
 	uint64_t since_ms, until_ms;
 	raft_index last_index; /* committed */
 };
@@ -38,6 +37,7 @@ bool incident_take_response(struct incident *in, struct buf *out);
 /* ---- Between the files of this folder ---- */
 
 struct incident_state {
+	struct fsm *fsm;
 	struct store_txn *txn;
 	const struct fsm_members *members;
 };
@@ -56,7 +56,6 @@ struct incident_events {
 	struct json_writer w; /* inside an array */
 	size_t count;
 	const int64_t *flags;
-	uint32_t command_format;
 	raft_index first_index;
 	struct buf times;    /* uint64_t Unix ms of each entry from `first_index` on */
 	struct buf silences; /* struct tally_absence, of those that the current entry has noticed */
@@ -92,13 +91,17 @@ struct incident_outcome {
 	struct fsm_fleet fleet;
 	struct buf shard_times; /* see shard_times.c */
 };
-void incident_count_decisions(struct incident_outcome *o, const struct incident_change *c);
+void incident_count_decisions(struct incident_outcome *o, struct incident_events *events,
+                              const struct incident_change *c);
 /* Adds the time up to the change. Call it after incident_write_events. The period's start has no state before it. */
 MUST_CHECK int incident_count_health(struct incident_outcome *o, struct incident_events *events,
                                      const struct incident_change *c);
 /* The log has no entry from the last change until `c`, which has only a time and the state before it. */
 MUST_CHECK int incident_count_outage(struct incident_outcome *o, const struct incident_events *events,
                                      const struct incident_change *c);
+/* shard_failures.c. Call it for each command of the entry. */
+void incident_write_shard_failures(struct incident_events *out, const struct incident_change *c, unsigned type,
+                                   const void *args);
 /* shard_times.c */
 /* Call it for each partition whose owner or state the entry may have changed. */
 void incident_time_shard(struct incident_outcome *o, const struct incident_change *c, struct str topic, uint32_t p);

@@ -69,6 +69,11 @@ static void count_command(struct incident_outcome *o, const struct incident_chan
 		const struct shard_status *states = p->states.items;
 		for (size_t i = 0; i < p->states.count; i++)
 			incident_time_shard(o, c, states[i].topic, states[i].partition);
+	} else if (type == CMD_WORKER_WARMUPS) {
+		const struct cmd_worker_warmups *p = args;
+		const struct shard_warmup *steps = p->steps.items;
+		for (size_t i = 0; i < p->steps.count; i++)
+			incident_time_shard(o, c, steps[i].topic, steps[i].partition);
 	} else if (type == CMD_WORKER_REPORT) {
 		const struct cmd_worker_report *p = args;
 		const struct shard_release *released = p->released.items;
@@ -77,15 +82,18 @@ static void count_command(struct incident_outcome *o, const struct incident_chan
 	}
 }
 
-void incident_count_decisions(struct incident_outcome *o, const struct incident_change *c)
+void incident_count_decisions(struct incident_outcome *o, struct incident_events *events,
+                              const struct incident_change *c)
 {
 	struct entry_command command;
 	if (incident_has_changed(c, FSM_DOMAIN_MEMBERS))
 		count_dead_marks(o, c);
 	for (const uint8_t *at = NULL; c->commands.count > 0 && entry_next(&c->commands, &at, &command);) {
 		const void *args = incident_read_command(&command, c->arena);
-		if (args)
-			count_command(o, c, command.type, args);
+		if (!args)
+			continue;
+		count_command(o, c, command.type, args);
+		incident_write_shard_failures(events, c, command.type, args);
 	}
 }
 
@@ -93,6 +101,7 @@ static struct tally_state describe(const struct incident_outcome *o, const struc
                                    const struct buf *absences)
 {
 	return (struct tally_state){ .txn = state->txn,
+		                     .changes = state->fsm,
 		                     .members = state->members,
 		                     .site_tag = str_of(o->fleet.values[FSM_FLEET_SITE_TAG]),
 		                     .absences = (const void *)absences->data,

@@ -7,7 +7,6 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "fsm/formats.h"
 #include "service/reads.h"
 #include "service/replay/incident.h"
 
@@ -122,8 +121,6 @@ void svc_replay_get(struct svc_task *t)
 	const struct incident_options o = {
 		.node = shared->node,
 		.flags = shared->flags,
-		.command_format =
-		    t->rq.client_format >= FSM_FORMAT_7 ? t->rq.client_format : 0, /* Older ones have no replay. */
 		.since_ms = t->rq.since_ms,
 		.until_ms = t->rq.until_ms > 0 && t->rq.until_ms < now_ms ? t->rq.until_ms : now_ms,
 		.last_index = svc_applied_index(t->svc),

@@ -1,15 +1,18 @@
-/* Measure how long the shards of each topic take to start and to stop, so that a replay can let them take as long. */
+/* Measure how long the shards of each topic take to warm up, start and stop, so that a replay lets them take as long.
+ */
 #include "service/replay/incident.h"
 
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 
+#include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
+#include "fsm/workers/warmups.h"
 #include "fsm/workers/workers.h"
 
-enum step { STEP_START, STEP_STOP, STEP_COUNT };
-static const char *const field_names[STEP_COUNT] = { "start_ms", "stop_ms" };
+enum step { STEP_START, STEP_STOP, STEP_WARM, STEP_COUNT };
+static const char *const field_names[STEP_COUNT] = { "start_ms", "stop_ms", "warm_ms" };
 
 struct topic_times {
 	char name[TOPIC_NAME_MAX + 1];
@@ -44,10 +47,23 @@ void incident_time_shard(struct incident_outcome *o, const struct incident_chang
 	const struct fsm_owner old = fsm_shard_owner(c->before.txn, topic, p);
 	const struct str owner = fsm_shard_owner(c->after.txn, topic, p).owner;
 	const struct fsm_run before = fsm_get_run(c->before.txn, topic, p);
-	const bool is_running = owner.len > 0 && fsm_get_run(c->after.txn, topic, p).state == SHARD_RUNNING;
+	const struct fsm_run after = fsm_get_run(c->after.txn, topic, p);
+	const bool is_running = owner.len > 0 && after.state == SHARD_RUNNING;
+	struct fsm_outdated_shard outdated, still;
+	if (fsm_get_outdated_shard(c->before.txn, topic, p, &outdated) == 0 &&
+	    fsm_get_outdated_shard(c->after.txn, topic, p, &still) != 0 && steady_ms >= outdated.since_ms) {
+		add_sample(o, topic, STEP_STOP, steady_ms - outdated.since_ms); /* It has stopped for a growth. */
+		return;
+	}
 	if (str_eq(owner, old.owner)) {
-		if (is_running && before.state == SHARD_STARTING && steady_ms >= before.started_ms)
-			add_sample(o, topic, STEP_START, steady_ms - before.started_ms);
+		const uint64_t took_ms = steady_ms > before.started_ms ? steady_ms - before.started_ms : 0;
+		const struct opt_u64 warmed_ms = fsm_warmup_age_ms(c->before.txn, topic, p, steady_ms);
+		if (warmed_ms.set && fsm_get_warmup_phase(c->after.txn, topic, p) == FSM_WARMUP_DONE)
+			add_sample(o, topic, STEP_WARM, warmed_ms.value);
+		if (before.is_warming && !after.is_warming && after.state != SHARD_FAILED)
+			add_sample(o, topic, STEP_WARM, took_ms);
+		if (is_running && before.state == SHARD_STARTING)
+			add_sample(o, topic, STEP_START, before.is_warming ? 0 : took_ms);
 		return;
 	}
 	if (is_running) /* Its new worker reports no states. */

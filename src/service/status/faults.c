@@ -8,6 +8,7 @@
 #include "fsm/workers/names.h"
 #include "service/members/members.h"
 #include "service/partitions/slow_replicas.h"
+#include "service/status/blame.h"
 #include "service/status/status.h"
 
 /* One alarm names the first broker with its reason, and counts the others. */
@@ -100,7 +101,8 @@ static void find_flapping_workers(struct store_txn *txn, struct finding *f)
 	struct fsm_worker_name name;
 
 	for (struct str key = { 0 }; fsm_next_worker_name(txn, &key, &name) == 0;) {
-		if (name.expiries < FSM_FLAPPING_FAILURES)
+		if (name.expiries < FSM_FLAPPING_FAILURES ||
+		    svc_crashes_are_explained(txn, fsm_worker_name_of(name.login.member)))
 			continue;
 		f->has_workers = true;
 		if (f->members++ == 0)
@@ -159,9 +161,11 @@ void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_mem
 		find_condition(txn, m, REPLICA_ACCUSES, &unreachable);
 	}
 	find_flapping_workers(txn, &flapping);
-	accused.members = svc_control_leaders_accused() > 0;
-	buf_printf(&accused.text, "the followers of %" PRIu32 " brokers cannot reach them",
-	           svc_control_leaders_accused());
+	const uint32_t leaders = svc_control_leaders_accused();
+
+	accused.members = leaders > 0;
+	buf_printf(&accused.text, "the followers of %" PRIu32 " %s", leaders,
+	           leaders == 1 ? "broker cannot reach it" : "brokers cannot reach them");
 	const struct fsm_wait *wait = svc_worst_wait(svc_list_waits(s, members), STR_LIT(""));
 
 	if (wait) {

@@ -4,6 +4,7 @@
 #include "service/status/status.h"
 
 #define CURRENT_LAG_MS 1000
+#define REMOVED_TEXT "this server was removed from the cluster; stop it, or empty its data directory to rejoin"
 
 int svc_healthz(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
@@ -34,7 +35,7 @@ bool svc_is_ready(struct svc *s, char *why, size_t cap)
 	else if (st->rival != NODE_RIVAL_NONE)
 		text = st->rival_reason;
 	else if (st->removed)
-		text = "this server was removed from the cluster; stop it, or empty its data directory to rejoin";
+		text = REMOVED_TEXT;
 	else if (st->leader[0] == '\0')
 		text = "no leader known";
 	else if (contact_ms < 0)
@@ -72,10 +73,11 @@ static void note_block(struct svc *s, struct svc_answer *a)
 {
 	struct json_writer w;
 
-	if (svc_node_status(s, NULL)->rival != NODE_RIVAL_BLOCKED)
+	if (!node_rival_is_final(svc_node_status(s, NULL)->rival))
 		return;
 	svc_fail_open(a, &w);
 	json_field_bool(&w, "blocked", true);
+	json_field_cstr(&w, "reason", svc_node_status(s, NULL)->rival_reason);
 	svc_fail_close(a, &w);
 }
 
@@ -88,6 +90,24 @@ bool svc_refuse_second_cluster(struct svc *s, struct svc_answer *a)
 	svc_fail_write(a, 503, "not_ready", "none", 0, "%s", st->rival_reason);
 	note_block(s, a);
 	return true;
+}
+
+bool svc_refuse_removed(struct svc *s, struct svc_answer *a)
+{
+	if (!svc_node_status(s, NULL)->removed)
+		return false;
+	svc_fail_write(a, 503, "not_ready", "none", 0, REMOVED_TEXT);
+	return true;
+}
+
+/* The probe needs no login. The reason for a stop can quote paths and records. */
+static const char *public_reason(struct svc *s, const char *why)
+{
+	const struct node_status *st = svc_node_status(s, NULL);
+
+	if (s->shared->auth && st->stopped[0] != '\0')
+		return "this server has stopped; `veena status` and its log have the reason";
+	return why;
 }
 
 int svc_readyz(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
@@ -106,7 +126,7 @@ int svc_readyz(struct svc *s, struct store_txn *txn, const struct svc_request *r
 		svc_answer_json(a, 200);
 		return 0;
 	}
-	svc_fail(a, 503, "not_ready", NULL, "metastore: node is not ready: %s", why);
+	svc_fail(a, 503, "not_ready", NULL, "metastore: node is not ready: %s", public_reason(s, why));
 	note_block(s, a);
 	return 0;
 }

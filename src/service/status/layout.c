@@ -62,31 +62,37 @@ static bool has_key(struct str object, struct str key)
 	return false;
 }
 
+static bool has_override(struct store_txn *txn, enum policy_kind kind, struct str name, struct arena *arena)
+{
+	struct policy_version v;
+
+	return fsm_get_policy(txn, kind, 0, arena, &v) == 0 && v.params.len > 0 && has_key(v.params, name);
+}
+
 /* The rebalance can undo what placement does for a value that only the placement policy's source has. */
 static void check_unshared(struct store_txn *txn, const struct fsm_fleet *fleet, struct arena *arena, svc_notice_fn *fn,
                            void *arg)
 {
-	struct policy_version placement;
 	struct buf source = { 0 };
 	struct json_reader r;
 	const bool has_own = !svc_control_placement_defaults(&source) && source.len > strlen("{}");
-	const bool is_pushed = has_own && fsm_get_policy(txn, POLICY_PLACEMENT, 0, arena, &placement) == 0;
 
 	json_reader_init(&r, str_of(buf_cstr(&source)), JSON_DEPTH_MAX);
 	for (bool more = has_own && json_next(&r) == JSON_OBJECT; more && json_next(&r) == JSON_KEY;) {
 		const struct str name = r.token;
 		enum fsm_fleet_setting s;
+		const bool is_setting = fsm_fleet_find(name, &s);
+		const bool is_replaced =
+		    is_setting ? fleet->is_stored[s] : has_override(txn, POLICY_LAYOUT, name, arena);
 
 		more = json_skip(&r, json_next(&r));
-		if ((fsm_fleet_find(name, &s) && fleet->is_stored[s]) ||
-		    (is_pushed && placement.params.len > 0 && has_key(placement.params, name)))
+		if (is_replaced || has_override(txn, POLICY_PLACEMENT, name, arena))
 			continue;
 		fn(arg, SVC_REASON_PLACEMENT_ONLY,
 		   arena_printf(arena,
-		                "only placement follows the " STR_FMT
-		                " in its source; `veena policy set placement " STR_FMT
+		                "only placement follows the " STR_FMT " in its source; `veena %s " STR_FMT
 		                "=VALUE` applies it to every policy, which can move replicas",
-		                STR_ARG(name), STR_ARG(name)));
+		                STR_ARG(name), is_setting ? "settings set" : "policy set layout", STR_ARG(name)));
 	}
 	buf_fini(&source);
 }
@@ -224,7 +230,7 @@ static void describe_version(struct store_txn *txn, enum policy_kind kind, uint6
 	arena_fini(&scratch);
 }
 
-const char *svc_describe_cause(struct store_txn *txn, const struct fsm_cause *c, struct arena *arena)
+const char *svc_describe_cause(struct store_txn *txn, const struct fsm_cause *c, bool is_shard, struct arena *arena)
 {
 	static const char *const changes[FSM_EFFECT_COUNT] = {
 		"changed",         "placed",       "moved",          "replica added",
@@ -245,7 +251,15 @@ const char *svc_describe_cause(struct store_txn *txn, const struct fsm_cause *c,
 			buf_puts(&text, "; layout ");
 			describe_version(txn, POLICY_LAYOUT, c->layout_version, &text);
 		}
-		buf_printf(&text, ")%s%s", c->name[0] ? " for: " : "", c->name);
+		/* Users know their own goals by name, but not these of the built-in layout. */
+		if (strcmp(c->name, "replicas") == 0)
+			buf_printf(&text, ") to even out the numbers of %s", is_shard ? "shards" : "replicas");
+		else if (strcmp(c->name, "leaders") == 0)
+			buf_puts(&text, ") to even out the numbers of leaders");
+		else if (strcmp(c->name, "former_owner") == 0)
+			buf_puts(&text, ") to return it to its former worker");
+		else
+			buf_printf(&text, ")%s%s", c->name[0] ? " for: " : "", c->name);
 	}
 	const char *result = arena_printf(arena, "%s", buf_cstr(&text));
 

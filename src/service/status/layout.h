@@ -24,7 +24,7 @@ struct svc_layout_facts {
 
 MUST_CHECK int svc_layout_facts_read(struct store_txn *txn, struct str topic, struct arena *arena,
                                      struct svc_layout_facts *out);
-const char *svc_describe_cause(struct store_txn *txn, const struct fsm_cause *c, struct arena *arena);
+const char *svc_describe_cause(struct store_txn *txn, const struct fsm_cause *c, bool is_shard, struct arena *arena);
 /* These write a field of an open JSON object. */
 void svc_put_violations(struct json_writer *w, const struct svc_layout_facts *f, uint32_t partition,
                         const struct fsm_replicas *set, struct arena *arena);

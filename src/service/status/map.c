@@ -162,6 +162,8 @@ static int write_partition(struct map *map, const struct svc_topic_facts *f, str
 	json_begin_object(w);
 	json_field_str(w, "topic", f->topic.name);
 	json_field_u64(w, "partition", partition);
+	if (f->topic.stateless)
+		json_field_bool(w, "stateless", true);
 	json_field_str(w, "leader", p.owner.owner);
 	svc_write_condition(w, "condition", svc_partition_state(&p).condition);
 	json_key(w, "replicas");

@@ -1,6 +1,6 @@
 /* The node's series in the text exposition format. Read at scrape from what is published anyway: a scrape waits for
  * nobody, so it answers while Raft, disk or policies are stuck. Names are Narad's with veena_ before them, changed
- * where `promtool check metrics` asks. No topic is ever a label. */
+ * where `promtool check metrics` asks. No series exists for each topic. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -295,6 +295,8 @@ int svc_metrics_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 		rc = svc_move_metrics(s, txn, members, out);
 	if (rc == 0)
 		rc = svc_shard_metrics(txn, members, out);
+	if (rc == 0)
+		rc = svc_worker_group_metrics(s, txn, members, out);
 	if (rc == 0)
 		rc = svc_disk_metrics(s, txn, members, out);
 	if (rc != 0)

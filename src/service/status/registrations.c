@@ -128,7 +128,7 @@ static void check_servers(struct store_txn *txn, const struct fsm_members *membe
 			add_name(&stranded, m, false);
 	}
 	report(&bare, SVC_REASON_SERVER_WITHOUT_BROKER,
-	       "gets partitions, but no broker beside it stores them; restart it with --own-partitions off", fn, arg);
+	       "gets partitions, but no broker beside it stores them; restart it without --own-partitions on", fn, arg);
 	report(&stranded, SVC_REASON_SERVER_WITHOUT_BROKER,
 	       "still owns partitions, but no broker beside it stores them; see `veena assignments`", fn, arg);
 }

@@ -5,8 +5,10 @@
 #include "base/prom.h"
 #include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
+#include "fsm/workers/warmups.h"
 #include "fsm/workers/workers.h"
 #include "service/partitions/moves.h"
+#include "service/status/blame.h"
 #include "service/status/status.h"
 
 /* A message names one shard and counts the others. */
@@ -18,6 +20,8 @@ struct sample {
 struct survey {
 	struct sample starting, failed, stalled;
 	size_t planned_starts;
+	size_t warmups;       /* on owners, and on the targets of moves */
+	size_t paused_starts; /* of `starting`, those that wait for the end of a growth */
 };
 
 static void add_to_sample(struct sample *sample, struct fsm_place at)
@@ -50,6 +54,11 @@ static struct survey survey_runs(struct store_txn *txn)
 	for (int rc = fsm_runs_open(&it, txn, NULL); rc == 0 && fsm_place_next(&it, &at) == 0;) {
 		const struct fsm_run run = fsm_get_run(txn, at.topic, at.partition);
 
+		found.warmups += run.is_warming;
+		found.warmups +=
+		    run.warming_move && fsm_get_warmup_phase(txn, at.topic, at.partition) == FSM_WARMUP_ACTIVE;
+		if (run.state == SHARD_FAILED && fsm_shard_owner(txn, at.topic, at.partition).owner.len == 0)
+			continue; /* It waits for its retry. */
 		if (run.state == SHARD_FAILED) {
 			add_to_sample(&found.failed, at);
 		} else if (run.is_stalled) {
@@ -57,6 +66,7 @@ static struct survey survey_runs(struct store_txn *txn)
 		} else if (run.state == SHARD_STARTING) {
 			add_to_sample(&found.starting, at);
 			found.planned_starts += run.is_planned;
+			found.paused_starts += fsm_topic_is_growing(txn, at.topic);
 		}
 	}
 	fsm_place_close(&it);
@@ -92,7 +102,10 @@ const char *svc_describe_starts(struct svc *s, struct store_txn *txn, bool *are_
 		                    count_others(&outdated, arena));
 	if (found.starting.count == 0)
 		return NULL;
-	return arena_printf(arena, "%s%s", name_first(txn, &found.starting, "is starting on", arena),
+	const bool is_warming = fsm_get_run(txn, found.starting.first.topic, found.starting.first.partition).is_warming;
+
+	return arena_printf(arena, "%s%s",
+	                    name_first(txn, &found.starting, is_warming ? "is warming up on" : "is starting on", arena),
 	                    count_others(&found.starting, arena));
 }
 
@@ -164,6 +177,25 @@ static const char *describe_stuck_handovers(struct svc *s, struct store_txn *txn
 	                    count_others(&stuck, &s->arena));
 }
 
+static const char *describe_stuck_recalls(struct svc *s, struct store_txn *txn)
+{
+	struct fsm_place_iter it = { 0 };
+	struct sample stuck = { 0 };
+	struct fsm_place at;
+
+	for (int rc = fsm_recalled_shards_open(&it, txn); rc == 0 && fsm_place_next(&it, &at) == 0;)
+		if (svc_recall_stuck_s(s, txn, at.topic, at.partition) > 0)
+			add_to_sample(&stuck, at);
+	fsm_place_close(&it);
+	if (stuck.count == 0)
+		return NULL;
+	return arena_printf(&s->arena,
+	                    "%s within move_stall_s%s of a stop or restart; wait if it is finishing a job, and "
+	                    "otherwise restart that worker",
+	                    name_first(txn, &stuck, "has not been released by", &s->arena),
+	                    count_others(&stuck, &s->arena));
+}
+
 static const char *describe_stuck_growth(struct svc *s, struct store_txn *txn)
 {
 	const struct sample stuck = survey_outdated(s, txn, true);
@@ -184,8 +216,11 @@ void svc_shard_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, vo
 
 	if (!stuck)
 		stuck = describe_stuck_handovers(s, txn);
+	if (!stuck)
+		stuck = describe_stuck_recalls(s, txn);
 	if (!failure)
 		failure = describe_given_up(txn, fsm_steady_ms(s->shared->fsm), &s->arena);
+	svc_blame_alarms(s, txn, fn, arg);
 	if (failure)
 		fn(arg, SVC_ALARM_SHARD_FAILED, arena_printf(&s->arena, "%s; see the worker's log", failure), 0);
 	if (stuck)
@@ -194,10 +229,34 @@ void svc_shard_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, vo
 
 /* ---- Metrics ---- */
 
+/* The shards of growing topics that have an owner, and have not failed. */
+static size_t count_paused(struct store_txn *txn)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_topic t = { 0 };
+	struct fsm_place at;
+	size_t count = 0;
+
+	for (int rc = fsm_outdated_shards_open(&it, txn); rc == 0 && fsm_place_next(&it, &at) == 0;) {
+		if (str_eq(t.name, at.topic) || fsm_get_topic(txn, at.topic, &t) != 0)
+			continue;
+		for (uint32_t p = 0; p < t.partition_count; p++) {
+			const struct fsm_run run = fsm_get_run(txn, t.name, p);
+			struct fsm_owner o;
+
+			fsm_topic_owner(&t, p, &o);
+			count += o.owner.len > 0 && !fsm_run_is_offline(&run);
+		}
+	}
+	fsm_place_close(&it);
+	return count;
+}
+
 /* Every registration has a new id, so these series have no label for the worker. */
 int svc_shard_metrics(struct store_txn *txn, const struct fsm_members *members, struct buf *out)
 {
 	const struct survey found = survey_runs(txn);
+	const size_t paused = count_paused(txn), starting = found.starting.count - found.paused_starts;
 	size_t assigned = 0, unready = 0;
 
 	FSM_EACH_MEMBER (m, members->workers) {
@@ -211,10 +270,13 @@ int svc_shard_metrics(struct store_txn *txn, const struct fsm_members *members, 
 	}
 	prom_put_head(out, "veena_shards", "gauge", "Shards that have an owner, by state.");
 	buf_printf(out, "veena_shards{state=\"running\"} %zu\n",
-	           assigned - found.starting.count - found.failed.count - found.stalled.count);
-	buf_printf(out, "veena_shards{state=\"starting\"} %zu\n", found.starting.count);
+	           assigned - paused - starting - found.failed.count - found.stalled.count);
+	buf_printf(out, "veena_shards{state=\"starting\"} %zu\n", starting);
+	buf_printf(out, "veena_shards{state=\"paused\"} %zu\n", paused);
 	buf_printf(out, "veena_shards{state=\"failed\"} %zu\n", found.failed.count);
 	buf_printf(out, "veena_shards{state=\"not_started\"} %zu\n", found.stalled.count);
+	prom_put_gauge(out, "veena_shard_warmups", "Warm-ups in progress, for a move or before a start.",
+	               (double)found.warmups);
 	prom_put_gauge(out, "veena_workers_unready", "Workers that have not become ready.", (double)unready);
 	return 0;
 }

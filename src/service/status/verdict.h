@@ -15,4 +15,8 @@ typedef void svc_notice_fn(void *arg, enum svc_reason code, const char *message)
 void svc_check_registrations(struct store_txn *txn, const struct fsm_members *members, struct arena *arena,
                              svc_notice_fn *fn, void *arg);
 
+/* weak_topics.c */
+void svc_check_weak_topics(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_notice_fn *fn,
+                           void *arg);
+
 #endif /* SERVICE_STATUS_VERDICT_H */

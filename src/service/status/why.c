@@ -83,7 +83,10 @@ static int explain(struct why *y, struct json_writer *w)
 
 	y->o = p.owner;
 	y->moves = p.moves;
-	y->cause_text = y->cause.change ? svc_describe_cause(y->txn, &y->cause, &y->svc->arena) : NULL;
+	y->cause_text =
+	    y->cause.change ? svc_describe_cause(y->txn, &y->cause, y->topic->stateless, &y->svc->arena) : NULL;
+	if (y->topic->stateless)
+		why_add_expired_owner(y);
 	y->since_ms = fsm_time_of(y->svc->shared->fsm, fsm_index_of_version(y->txn, y->o.version));
 	y->state = svc_explaining_state(&p, state);
 	explainers[y->state.id](y);

@@ -68,6 +68,10 @@ void why_explain_missing_replicas(struct why *y);
 void why_explain_placed(struct why *y);
 
 void why_explain_fenced_shard(struct why *y);
+void why_explain_resting_shard(struct why *y);
+void why_explain_stopped_shard(struct why *y);
+void why_explain_recall(struct why *y);
+void why_explain_stuck_recall(struct why *y);
 void why_explain_unplaced_shard(struct why *y);
 void why_explain_failed_shard(struct why *y);
 void why_explain_stuck_growth(struct why *y);
@@ -79,6 +83,7 @@ void why_explain_retried_shard(struct why *y);
 
 /* These amend the explanation of any state. */
 void why_explain_bare_server(struct why *y);
+void why_add_expired_owner(struct why *y); /* to `cause_text` */
 void why_add_remedy(struct why *y);
 void why_add_liveness_reason(struct why *y);
 

@@ -425,7 +425,7 @@ void why_explain_loss(struct why *y)
 void why_explain_bare_server(struct why *y)
 {
 	const struct str id = y->o.owner;
-	const bool yields = node_yields_to_brokers(y->svc->shared->node, id);
+	const bool vacates = node_vacates_for_brokers(y->svc->shared->node, id);
 
 	if (!fsm_has_registered_broker(y->members)) {
 		if (y->state.id != SVC_STATE_ONLINE && y->state.id != SVC_STATE_REPLICAS_MISSING)
@@ -440,14 +440,14 @@ void why_explain_bare_server(struct why *y)
 		         "the leader " STR_FMT " is a veenad, which stores no records, and no broker runs beside it",
 		         STR_ARG(id));
 	}
-	if (yields)
+	if (vacates)
 		why_set_next(y, POLICY_PLACEMENT, "the partition is placed again on a broker, as soon as one runs");
 	else
 		snprintf(y->next, sizeof(y->next),
-		         "start a co-located broker for " STR_FMT "; or run `veena members cordon " STR_FMT "`, "
-		         "also for the other servers, then delete the topic with any records that it has, and create "
-		         "it again",
-		         STR_ARG(id), STR_ARG(id));
+		         "start a co-located broker for " STR_FMT
+		         "; or, once a broker runs elsewhere, delete the topic "
+		         "with any records that it has, and create it again",
+		         STR_ARG(id));
 }
 
 void why_add_remedy(struct why *y)

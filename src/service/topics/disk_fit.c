@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "base/clock.h"
+#include "fsm/members/pools.h"
 #include "fsm/reports/reports.h"
 #include "service/fleet.h"
 #include "service/topics/topic_write.h"
@@ -21,20 +22,11 @@ static double read_stat(const struct svc_task *t, struct fsm_report_key key, con
 	return s ? s->value : otherwise;
 }
 
-static struct str find_label(const struct str_map *labels, struct str name)
-{
-	for (size_t i = 0; i < labels->count; i++) {
-		if (str_eq(labels->items[i].key, name))
-			return labels->items[i].value;
-	}
-	return STR_LIT("");
-}
-
 /* Returns each member's free bytes, or -1 if it may not receive the topic. A disk of unknown size has no limit. */
-static double *list_space(struct svc_task *t, const struct fsm_members *members, const struct fsm_fleet *fleet)
+static double *list_space(struct svc_task *t, const struct fsm_members *members, const struct fsm_fleet *fleet,
+                          struct str pool)
 {
-	const struct svc_topic_write *w = t->data;
-	const struct str tag = str_of(fleet->values[FSM_FLEET_POOL_TAG]), pool = find_label(&w->extra.labels, tag);
+	const struct str tag = str_of(fleet->values[FSM_FLEET_POOL_TAG]);
 	double *space = arena_alloc(&t->arena, (members->count + 1) * sizeof(*space));
 
 	for (size_t i = 0; i < members->count; i++) {
@@ -43,7 +35,7 @@ static double *list_space(struct svc_task *t, const struct fsm_members *members,
 		const double capacity = read_stat(t, key, "capacity", 0);
 		const double left = capacity * (fsm_fleet_max_disk(fleet) - HEADROOM) - read_stat(t, key, "bytes", 0);
 
-		if (m->draining || !m->offers || (tag.len && !str_eq(fsm_find_tag(m->tags, tag, &t->arena), pool)))
+		if (m->draining || !m->offers || !str_eq(fsm_member_pool(members, m, tag, &t->arena), pool))
 			space[i] = -1;
 		else
 			space[i] = capacity <= 0 ? 1e30 : left > 0 ? left : 0;
@@ -86,7 +78,14 @@ int svc_warn_if_replicas_do_not_fit(struct svc_task *t, struct store_txn *txn)
 	    (rc = fsm_get_topic(txn, t->rq.topic, &topic)) != 0 ||
 	    (rc = fsm_topic_key(&topic, &t->arena, &key.subject)) != 0)
 		return rc;
-	double *space = list_space(t, members, &fleet);
+	const struct str tag = str_of(fleet.values[FSM_FLEET_POOL_TAG]);
+	struct str pool;
+
+	rc = fsm_get_topic_pool(txn, members, topic.name, fsm_read_pool_labels(&w->extra.labels, tag), tag, &t->arena,
+	                        &pool);
+	if (rc != 0)
+		return rc;
+	double *space = list_space(t, members, &fleet, pool);
 
 	for (key.partition = 0; key.partition < topic.partition_count; key.partition++) {
 		struct fsm_replicas set = { 0 };

@@ -40,6 +40,8 @@ static enum svc_verdict check_stateless(struct svc_task *t, const char *record_f
 
 	if (t->rq.op != SVC_TOPIC_CREATE && x->stateless != w->old_extra.stateless)
 		svc_fail(a, 400, "bad_field", "stateless", "stateless: cannot change after the topic is created");
+	else if (x->stopped && !x->stateless)
+		svc_fail(a, 400, "bad_field", "stopped", "stopped: only a stateless topic can be stopped");
 	else if (x->stateless && field)
 		svc_fail(a, 400, "bad_field", field,
 		         "%s: a stateless topic has no replicas; its shards fail over anyway", field);
@@ -60,8 +62,8 @@ static enum svc_verdict check_durability(struct svc_task *t, const struct opt_i6
 
 	if (minimum < 1 || minimum > x->replicas)
 		svc_fail(a, 400, "bad_field", "min_in_sync",
-		         "min_in_sync: must be between 1 and replicas (%" PRId64 "), not %" PRId64, x->replicas,
-		         minimum);
+		         "min_in_sync: must be between 1 and replicas (%" PRId64 "), not %" PRId64 "%s", x->replicas,
+		         minimum, min_in_sync->set ? "" : "; lower it in the same request");
 	else if (x->write_without_lease && x->unclean)
 		svc_fail(a, 400, "bad_field", "write_without_lease",
 		         "write_without_lease: cannot be combined with unclean, because two leaders could acknowledge "
@@ -106,6 +108,18 @@ static void warn_if_too_few_members(struct svc_task *t)
 		               w->extra.replicas, receivers);
 }
 
+/* The minimum may be a default that the operator never chose. */
+static void warn_if_all_are_needed(struct svc_task *t)
+{
+	const struct svc_topic_write *w = t->data;
+
+	if (w->extra.replicas > 1 && topic_min_in_sync(&w->extra) == w->extra.replicas)
+		svc_write_warn(t, "all_replicas_needed", (uint64_t)w->plan.topic.partitions,
+		               "min_in_sync stays %" PRId64 ", so writes stop whenever one of the %" PRId64
+		               " replicas is down; lower min_in_sync to prevent that",
+		               w->extra.replicas, w->extra.replicas);
+}
+
 void svc_replication_warn_new(struct svc_task *t)
 {
 	const struct svc_topic_write *w = t->data;
@@ -120,12 +134,23 @@ void svc_replication_warn_new(struct svc_task *t)
 	warn_below_minimum(t, count + w->below_minimum);
 }
 
+/* For a request that names no minimum. It never lowers one, or replaces one that is wanted. */
+static void apply_default_minimum(struct topic_extra *x)
+{
+	const int64_t minimum = topic_default_min_in_sync(x->replicas);
+
+	if (minimum > topic_min_in_sync(x) && x->min_in_sync_wanted == 0)
+		x->min_in_sync = minimum;
+}
+
 enum svc_verdict svc_replication_plan_create(struct svc_task *t, const struct topic_create *b, struct svc_answer *a)
 {
 	struct svc_topic_write *w = t->data;
 	const char *record_field = b->visibility_timeout_ms.set ? "visibility_timeout_ms" : RECORD_FIELD_OF(b);
 
 	apply_request(w, topic_options_of_create(b));
+	if (!b->min_in_sync.set)
+		apply_default_minimum(&w->extra);
 	RETURN_UNLESS_OK(check_stateless(t, record_field, a));
 	return check_durability(t, &b->min_in_sync, a);
 }
@@ -133,15 +158,16 @@ enum svc_verdict svc_replication_plan_create(struct svc_task *t, const struct to
 /* ---- raising min_in_sync ---- */
 
 /* The new value waits for replicas that have yet to be copied, and for members in maintenance. It does not wait for a
- * broker that is down: the operator then asks for durability over availability, and gets a warning. */
-static int plan_raise(struct svc_task *t, struct store_txn *txn, const struct topic_extra *old)
+ * broker that is down if the request names it: the operator then asks for durability over availability, and gets a
+ * warning. */
+static int plan_raise(struct svc_task *t, struct store_txn *txn, const struct topic_extra *old, bool is_named)
 {
 	struct svc_topic_write *w = t->data;
 	const int64_t minimum = w->extra.min_in_sync;
 	struct fsm_shortfall lacking;
 	const int rc = fsm_count_shortfall(txn, t->rq.topic, minimum, UINT32_MAX, &lacking);
 
-	if (rc != 0 || lacking.replicas == 0 || !svc_write_entry_enabled(t, CMD_MIN_IN_SYNC_WANTED)) {
+	if (rc != 0 || (is_named ? lacking.replicas : lacking.in_sync) == 0) {
 		w->below_minimum = lacking.in_sync;
 		return rc;
 	}
@@ -260,12 +286,16 @@ enum svc_verdict svc_replication_plan_alter(struct svc_task *t, struct store_txn
 	apply_request(w, topic_options_of_alter(b));
 	if (b->min_in_sync.set)
 		w->extra.min_in_sync_wanted = 0;
+	else if (w->extra.replicas > old->replicas)
+		apply_default_minimum(&w->extra);
 	RETURN_UNLESS_OK(check_stateless(t, RECORD_FIELD_OF(b), a));
 	if (w->extra.replicas < old->replicas)
 		RETURN_UNLESS_OK(check_leaders(t, txn, a, rc));
 	RETURN_UNLESS_OK(check_durability(t, &b->min_in_sync, a));
+	if (w->extra.replicas < old->replicas && !b->min_in_sync.set)
+		warn_if_all_are_needed(t);
 	if (w->extra.min_in_sync > old->min_in_sync)
-		*rc = plan_raise(t, txn, old);
+		*rc = plan_raise(t, txn, old, b->min_in_sync.set);
 	if (*rc == 0 && w->extra.replicas > old->replicas && w->extra.replicas > 1) {
 		/* The warning `min_in_sync_pending` already says that replicas are lacking. */
 		if (!(b->min_in_sync.set && w->extra.min_in_sync_wanted))

@@ -104,7 +104,6 @@ static enum svc_verdict plan_extra(struct svc_task *t, struct store_txn *txn, co
 	return SVC_VERDICT_OK;
 }
 
-/* A growth succeeds during a rolling upgrade too, although the older servers cannot apply the pause. */
 static enum svc_verdict add_pause(struct svc_task *t, struct store_txn *txn, uint32_t old_count, struct svc_answer *a,
                                   int *rc)
 {
@@ -112,15 +111,27 @@ static enum svc_verdict add_pause(struct svc_task *t, struct store_txn *txn, uin
 	const struct cmd_shards_pause pause = { w->topic.plan.topic.name, w->topic.plan.topic.id, old_count };
 	const char *effect = "until every shard has restarted with the new count, a key can have two owners";
 
-	if (!w->body.without_pause && svc_write_entry_enabled(t, CMD_SHARDS_PAUSE)) {
+	if (!w->body.without_pause) {
 		RETURN_UNLESS_OK(svc_write_add(t, txn, CMD_SHARDS_PAUSE, &pause, a, rc));
 		effect = "all shards of the topic pause, for as long as the slowest takes to stop, plus one start";
-	} else if (!w->body.without_pause) {
-		effect = "the cluster cannot pause the shards before its upgrade is complete, so a key can have two "
-			 "owners unless you stop the workers first";
 	}
 	svc_write_warn(t, "keys_change_shard", old_count, "growing changes the shard of most keys; %s", effect);
 	return SVC_VERDICT_OK;
+}
+
+static void predict_stop(struct svc_task *t, uint32_t shards)
+{
+	const struct svc_topic_write *w = &((const struct alter_write *)t->data)->topic;
+
+	if (w->extra.stopped == w->old_extra.stopped)
+		return;
+	if (w->extra.stopped)
+		svc_write_predict(t, "stop",
+		                  "the workers end %s as in a handover; the topic keeps its labels and history",
+		                  svc_count(&t->arena, shards, "shard"));
+	else
+		svc_write_predict(t, "start", "the workers start %s, with higher tokens",
+		                  svc_count(&t->arena, shards, "shard"));
 }
 
 static enum svc_verdict answer_unchanged(struct svc_task *t, const struct fsm_topic *stored, struct svc_answer *a)
@@ -158,6 +169,8 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 		return t->rq.dry_run ? SVC_VERDICT_OK : answer_unchanged(t, &stored, a);
 	if (stored.stateless && topic->partitions > old_partitions)
 		RETURN_UNLESS_OK(add_pause(t, txn, (uint32_t)old_partitions, a, rc));
+	if (stored.stateless)
+		predict_stop(t, (uint32_t)topic->partitions);
 	if (t->rq.dry_run)
 		svc_replication_warn_new(t);
 	return SVC_VERDICT_OK;

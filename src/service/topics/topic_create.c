@@ -2,6 +2,7 @@
  */
 #include "base/clock.h"
 #include "base/rand.h"
+#include "service/topics/default_replicas.h"
 #include "service/topics/topic_write.h"
 
 struct create_write {
@@ -118,6 +119,26 @@ static enum svc_verdict add_topic(struct svc_task *t, struct store_txn *txn, con
 	return svc_write_add(t, txn, CMD_TOPIC_CREATE_WITH, &cmd, a, rc);
 }
 
+/* A child keeps one replica, because in Narad's fan-out the child itself is the parent's second copy. */
+static int choose_replicas(struct svc_task *t, struct store_txn *txn)
+{
+	struct create_write *w = t->data;
+	const struct topic_create *b = &w->body;
+	const struct fsm_members *members;
+	struct svc_replicators brokers;
+	struct err e;
+
+	if (b->replicas.set || b->stateless.value || b->parent.len > 0)
+		return 0;
+	int rc = fsm_reader_members(&t->svc->reader, &members, &e);
+
+	if (rc == 0)
+		rc = svc_list_replicators(txn, members, &t->arena, &brokers);
+	if (rc == 0)
+		rc = svc_default_replicas(txn, &brokers, STR_LIT(""), &b->labels, &t->arena, &w->topic.extra.replicas);
+	return rc;
+}
+
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct create_write *w = t->data;
@@ -130,6 +151,9 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 		RETURN_UNLESS_OK(load_parent(t, txn, b->parent, &parent, a, rc));
 	w->topic.extra = w->topic.old_extra = TOPIC_EXTRA_DEFAULT;
 	w->topic.extra.labels = b->labels;
+	*rc = choose_replicas(t, txn);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
 	RETURN_UNLESS_OK(svc_replication_plan_create(t, b, a));
 
 	RETURN_UNLESS_OK(add_topic(t, txn, &parent, a, rc));

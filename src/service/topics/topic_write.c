@@ -28,12 +28,15 @@ void svc_topic_put_after(struct svc_task *t, struct buf *json)
 
 void svc_topic_put_intents(struct svc_task *t, struct json_writer *w)
 {
-	const struct topic *topic = &((const struct svc_topic_write *)t->data)->plan.topic;
+	const struct svc_topic_write *write = t->data;
+	const struct topic *topic = &write->plan.topic;
 
 	json_begin_object(w);
 	json_field_cstr(w, "op", t->rq.op == SVC_TOPIC_CREATE ? "create" : "alter");
 	json_field_str(w, "topic", topic->name);
 	json_field_i64(w, "partitions", topic->partitions);
+	if (t->rq.op == SVC_TOPIC_CREATE && write->extra.replicas > 1)
+		json_field_i64(w, "replica_count", write->extra.replicas);
 	json_end_object(w);
 }
 

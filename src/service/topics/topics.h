@@ -5,7 +5,8 @@
 #include "service/write.h"
 
 void svc_fail_topic_missing(struct svc_answer *a);
-void svc_put_topic_open(struct buf *out, const struct fsm_topic *t); /* without the closing brace */
+void svc_put_topic_open(struct buf *out, const struct fsm_topic *t);                /* without the closing brace */
+int svc_put_topic_shown(struct svc *s, const struct fsm_topic *t, struct buf *out); /* as the client may see it */
 /* Give a response that holds only the topic the entity tag that a GET would have. */
 void svc_tag_topic(struct svc *s, struct store_txn *txn, const struct fsm_topic *t, struct svc_answer *a);
 void svc_put_schema(struct svc_answer *a, struct str topic, uint32_t version, struct str document);

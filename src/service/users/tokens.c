@@ -124,8 +124,6 @@ static enum svc_verdict create_check(struct svc_task *t, struct store_txn *txn, 
 {
 	const struct token_write *w = t->data;
 
-	/* Never issue a token that could not be revoked. */
-	RETURN_UNLESS_OK(svc_write_require_entry(t, CMD_TOKEN_REVOKE, a));
 	RETURN_UNLESS_OK(svc_write_add(t, txn, CMD_TOKEN_CREATE, &w->record, a, rc));
 	return check_owner(t, txn, &w->record, a, rc);
 }

@@ -98,9 +98,10 @@ end
 local SMALL = "-Xmx400M -XX:+UseSerialGC -Dlog4j2.level=WARN "
 
 -- Starts a broker in each rack, and one controller. That is ZooKeeper if `peer` is "kafka3". The result has the
--- `brokers` and `addresses` by id.
+-- `brokers` and `addresses` by id. With KRaft, `simulate(id...)` registers further brokers, which store nothing,
+-- and for which the first one responds.
 function kafka.start_small(c, racks, peer)
-	local ports, cluster = harness.proc.free_ports(1 + #racks), { brokers = {}, addresses = {} }
+	local ports, cluster = harness.proc.free_ports(2 + #racks), { brokers = {}, addresses = {} }
 	local dir = c.dir:find("^/") and c.dir or os.getenv("PWD") .. "/" .. c.dir -- Only an absolute path can be cordoned.
 	local function start(id, port, settings)
 		local path = jvm.write(("%s/kafka-%d.properties"):format(c.dir, id),
@@ -129,6 +130,10 @@ function kafka.start_small(c, racks, peer)
 			("%slisteners=PLAINTEXT://%s\nbroker.rack=%s\n"):format(common:format(id), cluster.addresses[id], rack))
 	end
 	for _, broker in ipairs(cluster.brokers) do broker:await_port() end
+	function cluster.simulate(...)
+		jvm.new(c, peer, ports[#ports], ("%s-Dadvertised.port=%d KafkaFleet %d %s %d")
+			:format(SMALL, ports[2], ports[#ports], CLUSTER_ID, ports[1])):start():await_port():call("join", ...)
+	end
 	return cluster
 end
 

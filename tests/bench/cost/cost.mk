@@ -4,10 +4,10 @@ COST_PROGRAMS := $(B)/release/lib/proc.so $(B)/release/api-tables
 COST_ENV = $(call LUA_PATHS,release) BENCH=$(B)/release/bench API_TABLES=$(B)/release/api-tables
 count_turns = $(COST_ENV) VEENAD=$(B)/veenad $(LUA) tests/bench/cost/turns.lua
 
-$(B)/release/bench/turns: $(B)/release/tests/bench/cost/turns.o $(call archives_of,release,control) $(B)/release/libhttp.a
+$(B)/release/bench/turns: $(B)/release/tests/bench/cost/turns.o $(call archives_of,release,trial) $(B)/release/libhttp.a
 	@mkdir -p $(@D)
 	$(say) "LD release $@"
-	$(Q)$(call linker,release) -o $@ $< $(call group,$(filter %.a,$^)) $(sort -lcmocka $(call libs_of,control))
+	$(Q)$(call linker,release) -o $@ $< $(call group,$(filter %.a,$^)) $(sort -lcmocka $(call libs_of,trial))
 
 .PHONY: bench-waits bench-routes bench-wakeups bench-turns
 bench-waits: $(B)/release/bench/fleet ## Benchmark how long each read route holds up a heartbeat (PARTITIONS=200000)

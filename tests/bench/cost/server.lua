@@ -27,6 +27,23 @@ function Server:call(method, path, body, header)
 	return harness.http.decode(text) or {}
 end
 
+-- Reads a response of a route of requests.lua to its end, or a stream until it has caught up. Returns the status.
+---@param route { is_stream: boolean, needs_session: boolean }
+---@param target string
+---@param worker CostWorker whose session it sends, if the route needs one
+---@return integer
+function Server:read(route, target, worker)
+	local last_line = route.is_stream and (target:find("/routes/") and '{"op":"put"' or '{"op":"progress"')
+	local header = self.login .. (route.needs_session and worker.session or "")
+	local status
+	tasks.stream(self.node.http_port, "GET", target, nil, header, function(text)
+		status = status or tonumber(text:match("^HTTP/1.%d (%d+)"))
+		return last_line and text:find(last_line, 1, true)
+	end)
+	assert(status and status < 500, ("GET %s: status %s"):format(target, status))
+	return status
+end
+
 -- Returns a function that reads the CPU time, in seconds, of the threads whose names contain `name`.
 ---@param name string
 ---@return fun(): number
@@ -46,9 +63,10 @@ end
 
 -- Runs `work` as a task against a new server, whose timeouts are so long that no broker expires meanwhile.
 ---@param work fun(server: CostServer)
-return function(work)
+---@param ... string more options of the server
+return function(work, ...)
 	local c = harness.new { nodes = 1, alone = true, auth = "benchmark-password",
-		flags = { "--own-partitions", "off", "--http-threads", "1" } }
+		flags = { "--own-partitions", "off", "--http-threads", "1", ... } }
 	local login = "Authorization: " .. harness.as(c.credentials).Authorization .. "\r\n"
 	local server = setmetatable({ cluster = c, node = c.nodes[1], login = login }, Server)
 	local ok, err = pcall(tasks.run, function()

@@ -89,7 +89,7 @@ static void add_worker(void)
 static void build_state(void)
 {
 	char name[32];
-	apply(CMD_MIGRATE_8, &(struct cmd_migrate){ 1024 });
+	apply(CMD_MIGRATE_9, &(struct cmd_migrate){ 1024 });
 	add_user(CMD_USER_SEED_ROOT, ROOT_USER, NULL, NULL);
 	for (int i = 0; i < BROKERS; i++) {
 		snprintf(brokers[i], sizeof(brokers[i]), "b%04d", i + 1);

@@ -9,19 +9,6 @@ local with_server = require "bench.cost.server"
 local LEASE_S = 9 -- the default
 local PARTITIONS = tonumber(os.getenv("PARTITIONS") or "") or 200000
 
--- Reads a response to its end, or a stream until it has caught up. Returns the status.
-local function read(server, route, target, worker)
-	local last_line = route.is_stream and (target:find("/routes/") and '{"op":"put"' or '{"op":"progress"')
-	local header = server.login .. (route.needs_session and worker.session or "")
-	local status
-	tasks.stream(server.node.http_port, "GET", target, nil, header, function(text)
-		status = status or tonumber(text:match("^HTTP/1.%d (%d+)"))
-		return last_line and text:find(last_line, 1, true)
-	end)
-	assert(status and status < 500, ("GET %s: status %s"):format(target, status))
-	return status
-end
-
 -- Returns the most expensive request of each route, the worst first. `measure` runs a read and returns its cost.
 local function rank(server, routes, worker, measure)
 	local rows = {}
@@ -29,7 +16,7 @@ local function rank(server, routes, worker, measure)
 		local row, has_succeeded = { cost = -1 }, false
 		for _, target in ipairs(route.targets) do
 			local cost = measure(function()
-				has_succeeded = read(server, route, target, worker) == 200 or has_succeeded
+				has_succeeded = server:read(route, target, worker) == 200 or has_succeeded
 			end)
 			if cost > row.cost then row = { cost = cost, target = target } end
 		end

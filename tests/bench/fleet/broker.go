@@ -58,12 +58,8 @@ func (b *broker) register() (terms []byte) {
 	}
 	var session [8]byte
 	_, _ = rand.Read(session[:])
-	terms = call("/v1/cluster/members", "", fmt.Sprintf(`%s,"session":"%x","replaces":%d}`, body, session,
-		b.registration.Load()), "unknown_field")
-	if field(terms, `"session":"`) == nil { // Release 0.3.0 refuses those fields.
-		terms = call("/v1/cluster/members", "", body+"}", "")
-	}
-	return terms
+	return call("/v1/cluster/members", "", fmt.Sprintf(`%s,"session":"%x","replaces":%d}`, body, session,
+		b.registration.Load()), "")
 }
 
 func (b *broker) join() {

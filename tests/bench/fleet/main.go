@@ -92,14 +92,12 @@ func await(what string, isDone func() bool) {
 func each(count, width int, work func(int)) {
 	var next atomic.Int64
 	var group sync.WaitGroup
-	for i := 0; i < width; i++ {
-		group.Add(1)
-		go func() {
-			defer group.Done()
+	for range width {
+		group.Go(func() {
 			for n := int(next.Add(1)) - 1; n < count; n = int(next.Add(1)) - 1 {
 				work(n)
 			}
-		}()
+		})
 	}
 	group.Wait()
 }

@@ -112,7 +112,8 @@ patch("@b1", '{"placeable":true,"labels":{"b":null,"c":null}}', 200, nil, { '"pl
 
 row("POST", "/@b1/decommission?dry_run=true", nil, 200, nil, {
 	'{"dry_run":true,"would":true,"intents":[{"op":"drain","id":"@b1"}],"member":"@b1","would_decommission":true,'
-	.. '"reasons":[],"voter":false,"owned_partitions":0,"inbound_moves":0}' })
+	.. '"reasons":[],"voter":false,"owned_partitions":0,"inbound_moves":0,"predictions":[{"code":"drain",'
+	.. '"message":"the drain has to move no replicas off @b1, which is then removed"}]}' })
 row("POST", "/@b1/decommission?dry_run=1", nil, 400, "bad_parameter")
 row("POST", "/@none/decommission", nil, 404, "member_not_found")
 row("POST", "/n1/decommission", nil, 409, "below_min_voters", {

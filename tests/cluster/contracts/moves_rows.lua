@@ -236,7 +236,9 @@ abort("@t/1/abort?dry_run=maybe", 400, "bad_parameter")
 abort("@t/1/abort?force=true", 400, "bad_parameter")
 abort("@t/0/abort?dry_run=true", 200, nil, { '"would":false,"intents":[]', '"code":"no_move"' })
 abort("@t/1/abort?dry_run=true", 200, nil, {
-	'"would":true,"intents":[{"op":"abort","topic":"@t","partition":1,"from":"@a","to":"@b"}],"reasons":[]}' })
+	'"would":true,"intents":[{"op":"abort","topic":"@t","partition":1,"from":"@a","to":"@b"}],"reasons":[],'
+	.. '"predictions":[{"code":"aborts","message":"this change aborts 1 move; each target discards'
+	.. ' what it has copied"},{"code":"replans","message":"unless the rebalance is paused, it may start other moves"}]}' })
 abort("@t/1/abort?target=@b", 202, nil, { '{"move":{"topic":"@t","partition":1,"from":"@a","to":"@b",', '"note":"' })
 get("/v1/topics/@t/partitions/1", 200, nil, { '"state":"placed","owner_id":"@a","pinned":true,' })
 for _ = 1, 2 do move("1", '{"target":"@a","pin":false}', 202, nil, { '"owner_id":"@a","version":' }) end

@@ -103,8 +103,7 @@ end
 
 -- The description that `veena simulate` downloads.
 function Live:describe()
-	local response = self.node:post("/v1/policies/rebalance/try", { page_token = "" }, 200,
-		{ ["X-Veena-Format"] = tostring(harness.FORMAT) })
+	local response = self.node:post("/v1/policies/rebalance/try", { page_token = "" }, 200)
 	return veena.json(response.body).view
 end
 

@@ -77,6 +77,7 @@ end
 
 function Worker.register(fleet, topics, tags, options)
 	local body = { topics = topics, tags = tags, name = options.name, addr = options.addr }
+	body.knows_patterns = table.concat(topics):find("*", 1, true) and true
 	local worker = fleet.node:post("/v1/workers", body, 201, fleet.worker_headers).json
 	worker.fleet = fleet
 	worker.addr = options.addr

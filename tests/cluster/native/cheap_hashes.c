@@ -8,7 +8,7 @@
 char *crypt_gensalt_rn(const char *prefix, unsigned long count, const char *rbytes, int nrbytes, char *output,
                        int output_size)
 {
-	__typeof__(crypt_gensalt_rn) *real = dlsym(RTLD_NEXT, "crypt_gensalt_rn");
+	typeof(crypt_gensalt_rn) *real = dlsym(RTLD_NEXT, "crypt_gensalt_rn");
 	(void)count;
 	return real(prefix, LOWEST_COST, rbytes, nrbytes, output, output_size);
 }

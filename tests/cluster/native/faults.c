@@ -31,7 +31,6 @@
 #include <netinet/in.h>
 #include <signal.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -91,7 +90,7 @@ static void *next(const char *name)
 
 /* The function of that name that this one stands before. */
 #define REAL(name)                                                                                                     \
-	static __typeof__(&(name)) real;                                                                               \
+	static typeof(&(name)) real;                                                                                   \
 	if (!real)                                                                                                     \
 	*(void **)&real = next(#name)
 
@@ -306,7 +305,7 @@ static char strike_fd(const char *call, int fd)
 #define STRUCK(how, result)                                                                                            \
 	({                                                                                                             \
 		const char how_ = (how);                                                                               \
-		const __typeof__(result) result_ = how_ == 'f' ? -1 : (result);                                        \
+		const typeof(result) result_ = how_ == 'f' ? -1 : (result);                                            \
 		if (how_ == 'K')                                                                                       \
 			end_process();                                                                                 \
 		result_;                                                                                               \

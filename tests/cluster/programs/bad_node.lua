@@ -17,9 +17,19 @@ end
 local MODES = {
 	drops_writes = function(line) return line:find("^GET") and response(200, "{}") end,
 	gateway = function(line) return line:find("/healthz") and response(200, "{}") or response(504, "<html>", "") end,
+	asks_for_a_login = function() return response(401, "<html>", "") end,
 	cuts_the_initial_state = function()
 		local line = '{"op":"put","domain":"topics","key":"T","record":{"name":"T","id":"1"},"index":8,"more":true}\n'
 		return response(200, line:gsub("T", "deleted") .. line:gsub("T", "kept"))
+	end,
+	old_release = function(line)
+		local headers = "X-Veena-Node: n1\r\nConnection: close\r\n" -- This program serves one connection at a time.
+		if line:find("/v1/status") then
+			return response(200, '{"id":"n1","build":"0.4.0","entry_types":{"max":143}}', headers)
+		elseif line:find("/v1/cluster/members") then
+			return response(200, '{"id":"b1","status":"alive"}', headers)
+		end
+		return response(404, '{"error":"no such path","code":"no_such_path"}', headers)
 	end,
 	splits_a_batch = function(line, count)
 		if not line:find("since=7") then return response(410, '{"error":"the end","code":"compacted"}') end

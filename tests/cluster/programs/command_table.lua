@@ -1,15 +1,15 @@
 -- Checks that need the command's own modules and no server. habits_spec.lua runs this file with `veena run`.
 
-local completion = require "veena.completion"
-local help = require "veena.help"
+local completion = require "veena.shell.completion"
+local help = require "veena.shell.help"
 local json = require "veena.json"
-local literal = require "veena.literal"
-local options = require "veena.options"
-local output = require "veena.output"
-local repl = require "veena.repl"
-local spellings = require "veena.spellings"
-local terminal = require "veena.terminal"
-local verbs = require "veena.verbs"
+local literal = require "veena.text.literal"
+local options = require "veena.shell.options"
+local output = require "veena.text.output"
+local repl = require "veena.repl.main"
+local spellings = require "veena.shell.spellings"
+local terminal = require "veena.text.terminal"
+local verbs = require "veena.shell.verbs"
 
 local global = require("veena.client").current.global
 
@@ -85,7 +85,7 @@ for _ = 1, 500 do
 	local ms, text = math.random(0, 1000) * ({ 1, 1000, 3600000 })[math.random(3)], ""
 	equal(ms, options.integer("a-ms", output.duration_ms(ms)), "duration")
 	for _ = 1, math.random(0, 8) do text = text .. PIECES[math.random(#PIECES)] end
-	equal(text, options.words(require("veena.files").quoted(text))[1], "quoted word")
+	equal(text, options.words(require("veena.client.files").quoted(text))[1], "quoted word")
 	options.read_verb(verbs.find("topics create"), (options.words(text)))
 	completion.candidates(text, error)
 	for _, code in utf8.codes(terminal.escape(text)) do
@@ -95,7 +95,7 @@ for _ = 1, 500 do
 end
 
 -- A command's lookup loads only the sections of its group, and a section must name all of its groups.
-local index, loaded = require("veena.command_index").new(), {}
+local index, loaded = require("veena.shell.command_index").new(), {}
 for _, name in ipairs { "a list", "b", "a get", "stray" } do
 	index.add_section(name == "stray" and "c" or name:match("%S+"), function(add)
 		table.insert(loaded, name)

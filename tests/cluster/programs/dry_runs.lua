@@ -2,13 +2,13 @@
 -- `veena --yes run`, and checks that the cluster has not changed.
 
 local client = require "veena.client"
-local help = require "veena.help"
+local help = require "veena.shell.help"
 local json = require "veena.json"
 local offline = require "veena.offline"
-local options = require "veena.options"
-local repl = require "veena.repl"
-local terminal = require "veena.terminal"
-local verbs = require "veena.verbs"
+local options = require "veena.shell.options"
+local repl = require "veena.repl.main"
+local terminal = require "veena.text.terminal"
+local verbs = require "veena.shell.verbs"
 
 -- The run is split into parts, so that a busy machine does not reach the time limit of a shell line.
 -- With `sample`, the Lua forms of a command take turns at the entrances, instead of each using all.

@@ -15,6 +15,8 @@ local prefix, out_path = arg[1], arg[2]
 local ports = { table.unpack(arg, 3) }
 local out = assert(io.open(out_path, "a"))
 local pause_ms = tonumber(os.getenv("PAUSE_MS") or 0)
+local partitions = tonumber(os.getenv("PARTITIONS") or 3)
+local replicas = tonumber(os.getenv("REPLICAS") or "")
 local headers = { Authorization = os.getenv("AUTHORIZATION") }
 local at, conn = 1, nil
 
@@ -33,7 +35,7 @@ while true do
 	else
 		n = n + 1
 		local name, sent = prefix .. "-" .. n, proc.now_ms()
-		local r = conn:request("POST", "/v1/topics", { name = name, partitions = 3 }, headers)
+		local r = conn:request("POST", "/v1/topics", { name = name, partitions = partitions, replicas = replicas }, headers)
 		out:write(string.format("%s %s %s %.1f %.1f\n", r and r.status or "-", r and r.json and r.json.outcome or "-", name,
 			sent, proc.now_ms()))
 		out:flush()

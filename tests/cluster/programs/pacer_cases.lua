@@ -3,7 +3,6 @@
 local api = require "veena.member.api"
 local loop = require "veena.member.loop"
 local pacer = require "veena.member.pacer"
-local partition = require "veena.member.partition"
 local registration = require "veena.member.registration"
 local view = require "veena.member.view"
 
@@ -122,8 +121,6 @@ function cases.only_a_driver_that_accepts_the_rate_declares_it()
 		local node = { options = { dir = "/nonexistent" }, driver = { copy_rate = accepts } }
 		registration.send(node, "/")
 		assert(accepts == (table.concat(node.registering.features, " "):find("copy_rate") ~= nil))
-		local p = partition.new(node, "t/0", {})
-		assert(p.may_write and accepts == (p.received ~= nil) and accepts == (p.copy_quota ~= nil))
 	end
 end
 

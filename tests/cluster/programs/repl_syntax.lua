@@ -4,9 +4,9 @@ local completer = require "veena.repl.completer"
 local input = require "veena.repl.input"
 local locals = require "veena.repl.locals"
 local probes = require "veena.repl.probes"
-local repl = require "veena.repl"
+local repl = require "veena.repl.main"
 local stray_options = require "veena.repl.stray_options"
-local verbs = require "veena.verbs"
+local verbs = require "veena.shell.verbs"
 
 local _, session = repl.environment(require("veena.client").current.global)
 math.randomseed(1)

@@ -23,21 +23,10 @@ function cases.load_follows_min_interval_s()
 	end
 end
 
-function cases.load_reaches_a_server_that_rejects_warnings()
-	local next_sleep, bodies = coroutine.wrap(load.run), {}
-	api.request = function(_, _, _, request)
-		table.insert(bodies, request.body)
-		if request.body.warning then return nil, "unknown_field" end
-		return {}
-	end
-	next_sleep { id = "b1", partitions = {}, driver = { load = function() return { bytes = 1 }, "busy" end } }
-	next_sleep()
-	assert(#bodies == 2 and bodies[1].warning == "busy" and bodies[2].stats.bytes == 1)
-end
-
 function cases.a_lost_report_of_a_follower_that_caught_up_is_repeated()
 	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = view.new(),
-		session = { terms = { heartbeat_ms = 3000 } }, report_due = { wait = coroutine.yield, notify = nothing } }
+		session = { terms = { heartbeat_ms = 3000, lease_ms = 9000 } },
+		report_due = { wait = coroutine.yield, notify = nothing } }
 	local p = { node = node, epoch = 1, term = "1", lead = replicas.new_lead(), is_current = yes, may_write = yes,
 		recheck = nothing, wake = nothing, assignment = { version = 1, owner_id = "b1",
 			replicas = { { id = "b1", in_sync = true }, { id = "b2", in_sync = true } } } }
@@ -79,7 +68,7 @@ end
 
 function cases.a_follower_that_is_kept_out_is_reported_but_cannot_be_added()
 	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = view.new(),
-		session = { takes_lag = true, protocol_6 = true, terms = { heartbeat_ms = 3000, lease_ms = 9000 } },
+		session = { protocol_6 = true, terms = { heartbeat_ms = 3000, lease_ms = 9000 } },
 		report_due = { wait = coroutine.yield, notify = nothing } }
 	local p = { node = node, epoch = 1, term = "1", lead = replicas.new_lead(), is_current = yes, may_write = yes,
 		assignment = { version = 1, owner_id = "b1", replicas = { { id = "b1", in_sync = true }, { id = "b2" } } } }
@@ -106,7 +95,7 @@ end
 
 function cases.a_slow_takeover_is_not_the_lag_of_a_follower()
 	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = view.new(),
-		session = { takes_lag = true, terms = { heartbeat_ms = 3000, lease_ms = 9000 } },
+		session = { terms = { heartbeat_ms = 3000, lease_ms = 9000 } },
 		report_due = { wait = coroutine.yield, notify = nothing } }
 	local p = { node = node, epoch = 1, term = "1", lead = replicas.new_lead(), is_current = yes, may_write = yes,
 		assignment = { version = 1, owner_id = "b1",
@@ -129,7 +118,7 @@ end
 
 local function leader_with_reports(replica_list)
 	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = view.new(),
-		session = { takes_lag = true, protocol_6 = true, terms = { heartbeat_ms = 3000, lease_ms = 9000 } },
+		session = { protocol_6 = true, terms = { heartbeat_ms = 3000, lease_ms = 9000 } },
 		report_due = { wait = coroutine.yield, notify = nothing } }
 	local p = { node = node, role = "lead", epoch = replica_list and 1 or 0, term = "1", is_current = yes,
 		may_write = yes, lead = replica_list and replicas.new_lead(),

@@ -10,44 +10,6 @@ local function layout_with(goals)
 		tolerates_errors = true }
 end
 
--- A policy of 0.3.0 that passes its own goal, which has every kind of hook.
-local RELEASED_GOAL = API .. [[
-local model, successor = require "lib.balance_model", require "lib.balance_successor"
-local enforce = require "lib.balance_enforce"
-local own = { name = "own", urgent = URGENT, soft = true,
-  forbids = function(_, p, to) return p.partition % 5 == 0 and to.tags.spot end,
-  aborts = function(_, p) return p.partition % 7 == 0 and "it is unlucky" or nil end,
-  plan = function(plan)
-    local from, to = plan.eligible[1], plan.eligible[#plan.eligible]
-    for entry in model.rotate(plan, from and model.holdings(plan, from) or {}) do
-      local p = model.partition(plan, entry.topic, entry[1])
-      local obstacle = model.holds(p, to) and "company" or model.immovable(plan, p, from)
-        or model.objection(plan, p, from, to)
-      model.charge(plan, 1000)
-      if obstacle then
-        model.note(plan, obstacle, "%s stays, with %d slots and %d intents", entry.topic, plan.slots, #plan.intents)
-      elseif model.is_open(plan) and model.count(plan, from, entry.topic) > 1 then
-        model.move(plan, p, from, to, "the first gives to the last")
-      end
-    end
-  end }
-local off_spot = { name = "off_spot", plan = enforce.transfers, only_transfers = true,
-  leader_cost = function(_, _, m) return m.tags.spot and 1 or 0 end }
-local first = { name = "first", only_transfers = true, plan = function(plan)
-  local p = model.partition(plan, "orders", 0)
-  local to = p.record.replicas and not successor.why_fixed(p) and successor.choose(plan, p)
-  local obstacle = to and successor.objection(plan, p, to)
-  if obstacle then
-    model.note(plan, obstacle, "orders keeps its leader, with %d slots", plan.slots)
-  elseif to and to.id < p.leader.id then
-    model.transfer(plan, p, to, "it comes first")
-  end
-end }
-local ssd = { name = "ssd", plan = enforce.moves, problem = "has no SSD",
-  cost = function(_, p, m) return p.partition == 1 and m.tags.disk ~= "ssd" and 1 or 0 end }
-local goals = { "constraints", "capacity", own, "sites", ssd, "load", "replicas", off_spot, first, "leaders" }
-return { plan = function(cluster) return require("lib.balance").plan(cluster, { goals = goals }) end }]]
-
 local ALLOWED = API .. [[
 local placement = require "shipped.placement"
 function placement.allowed(_, topic, partition, member)
@@ -98,20 +60,12 @@ return function(tree)
 	for _, name in ipairs{ "incoming", "quiet", "window" } do
 		add_files("contrib/policies/" .. name, "rebalance")
 	end
-	for _, name in ipairs{ "canary", "disks", "racks" } do
-		add_files("spec/released/" .. name, "placement", "rebalance")
-	end
 	add_files("policies", "placement", "rebalance", "layout", "failover")
 	add("allowed", function() return { placement = veena.policy{ source = ALLOWED } } end)
 	add("forbids", function()
 		return { layout = layout_with[[{ name = "retire", forbids = function(_, _, m) return m.id == "b001" end }]] }
 	end)
 	add("failing hooks", function() return { layout = layout_with(FAILING_HOOKS) } end)
-	for _, urgent in ipairs{ "true", "false" } do
-		add("released goal, urgent " .. urgent, function()
-			return { rebalance = veena.policy{ source = RELEASED_GOAL:gsub("URGENT", urgent) } }
-		end)
-	end
 	add("minimal", function()
 		local request = '{ goals = { "sites" }, meets_rules = true, fill = { "b002" } }'
 		return { rebalance = veena.policy{ source = API .. ('return require("engine.minimal")(%s)'):format(request) } }

@@ -1,4 +1,4 @@
--- Runs the policies that users of a release may have stored. It works with `veena run` of any release from 0.7.0 on.
+-- Runs the policies that users of a release may have stored. It also works with the last release's `veena run`.
 --
 -- Usage: veena run stored.lua results TREE SEEDS   prints what each set of policies does to random fleets, in total
 --        veena run stored.lua budgets TREE         prints the instructions of each set's decisions on a large cluster
@@ -15,9 +15,12 @@ local LARGE = { members = 30, holders = 27, topics = 300, width = 30, replicated
 local function print_results(number, set)
 	local bytes, moves, broken_rules, unfinished = 0, 0, 0, 0
 	for seed = number * 1000 + 1, number * 1000 + tonumber(seeds) do
-		local report = veena.simulate(set.make(), veena.cluster(fleets.draw_brokers(seed)), { passes = 400 })
+		local policies = set.make()
+		-- 0.8.0 never rebuilds a dead broker by default. A long simulation would count today's rebuild as waste.
+		policies.rebalance = policies.rebalance or veena.shipped("rebalance", { replace_dead_after_s = 0 })
+		local report = veena.simulate(policies, veena.cluster(fleets.draw_brokers(seed)), { passes = 400 })
 		bytes, moves = bytes + report.bytes, moves + #report.moves
-		unfinished = unfinished + (report.converged and 0 or 1)
+		unfinished = unfinished + ((report.held or report).converged and 0 or 1)
 		for _, violation in ipairs(report.after.violations) do
 			broken_rules = broken_rules + violation.partitions
 		end

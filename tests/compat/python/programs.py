@@ -1,24 +1,21 @@
-"""Programs that users wrote against a release of the Python package. Each must run on every later release.
+"""Programs that rely on what the README of the Python package promises.
 
-    programs.py RELEASE THREADS    runs those that work on that release's package, or all for the release `current`
+    programs.py THREADS
 
 THREADS is plain, eventlet or gevent. VEENA_URL names a server that has the stateless topic `jobs`, with one shard.
-PICKLES names a folder, in which each run leaves a pickle for the later ones.
 """
 import sys
 
-if sys.argv[2] == "eventlet":
+if sys.argv[1] == "eventlet":
     import eventlet
     eventlet.monkey_patch()
-elif sys.argv[2] == "gevent":
+elif sys.argv[1] == "gevent":
     import gevent.monkey
     gevent.monkey.patch_all()
 
 import contextlib
 import copy
-import math
 import os
-import pathlib
 import pickle
 import resource
 import signal
@@ -28,20 +25,15 @@ import time
 
 import veena
 
-RELEASE, THREADS = sys.argv[1:]
+THREADS = sys.argv[1]
 URL = os.environ["VEENA_URL"]
 PROGRAMS = []
 
 
-def number_of(release):
-    return [math.inf] if release == "current" else [int(part) for part in release.split(".")]
-
-
-def written_for(release, broken_in=(), threads=("plain", "eventlet", "gevent")):
-    """`broken_in` lists later releases whose package has broken the program."""
-    def add(program):
-        if number_of(release) <= number_of(RELEASE) and RELEASE not in broken_in and THREADS in threads:
-            PROGRAMS.append(program)
+def program(threads=("plain", "eventlet", "gevent")):
+    def add(function):
+        if THREADS in threads:
+            PROGRAMS.append(function)
     return add
 
 
@@ -86,14 +78,14 @@ def running_worker(client):
         thread.join()
 
 
-@written_for("0.5.0")
+@program()
 def repeats_requests_to_a_host_name():
     client = veena.Client(URL.replace("127.0.0.1", "localhost"))
     for timeout in 30, None, 30:
         assert status_of(client, timeout=timeout)["role"] == "leader"
 
 
-@written_for("0.5.0")
+@program()
 def goes_on_after_errors():
     with closed_url() as closed:
         client = veena.Client([closed, URL])
@@ -105,7 +97,7 @@ def goes_on_after_errors():
         assert client.urls == [closed, URL]
 
 
-@written_for("0.5.0", broken_in=("0.6.0",))
+@program()
 def changes_its_list_of_servers():
     with closed_url() as closed:
         client, urls = veena.Client(closed), [closed]
@@ -118,7 +110,7 @@ def changes_its_list_of_servers():
         assert status_of(client, timeout=30)
 
 
-@written_for("0.5.0", broken_in=("0.6.0",))
+@program()
 def copies_a_client():
     with closed_url() as closed:
         client = veena.Client(URL)
@@ -129,7 +121,18 @@ def copies_a_client():
             assert status_of(client, timeout=30)
 
 
-@written_for("0.5.0", broken_in=("0.6.0",))
+@program()
+def copies_a_subclass_with_slots():
+    class Tagged(veena.Client):
+        __slots__ = ("tag",)
+
+    client = Tagged(URL)
+    client.tag = "mine"
+    for other in copy.copy(client), copy.deepcopy(client):
+        assert other.tag == "mine" and status_of(other, timeout=30)
+
+
+@program()
 def discovers_its_servers():
     class Discovering(veena.Client):
         urls = property(lambda _: [URL], lambda *_: None)
@@ -138,7 +141,7 @@ def discovers_its_servers():
         assert status_of(Discovering(closed), timeout=30)
 
 
-@written_for("0.5.0", broken_in=("0.6.0",))
+@program()
 def ends_a_watch_from_its_handler():
     client, cause = veena.Client(URL), KeyError()
 
@@ -151,7 +154,7 @@ def ends_a_watch_from_its_handler():
     assert status_of(client, timeout=30)
 
 
-@written_for("0.5.0")
+@program()
 def follows_routes_beside_a_request_that_fails():
     client = veena.Client(URL)
     routes = veena.Routes("jobs", client)
@@ -162,7 +165,7 @@ def follows_routes_beside_a_request_that_fails():
     eventually("the route has no owner", lambda: not routes.lookup("key").alive)
 
 
-@written_for("0.5.0")
+@program()
 def finds_a_server_after_a_failure():
     with closed_url() as closed:
         client = veena.Client([URL, closed])
@@ -176,60 +179,23 @@ def succeeds(client):
         return status_of(client)
 
 
-@written_for("0.5.0", broken_in=("0.6.0",))
-def traces_a_worker():
-    paths = []
-
-    class Traced(veena.Client):
-        def request(self, method, path, body=None, *, headers=None, timeout=3.0):
-            paths.append(path)
-            return super().request(method, path, body, headers=headers, timeout=timeout)
-
-    class Forwarding(Traced):
-        def request(self, *arguments, **options):
-            return super().request(*arguments, **options)
-
-    for kind in Traced, Forwarding:
-        paths.clear()
-        with running_worker(kind(URL)):
-            assert paths[0] == "/v1/workers" and any(path.endswith("/heartbeat") for path in paths)
-            if hasattr(veena.Client, "count_addresses"):  # Its heartbeats are still recognized as such.
-                eventually("it learns", lambda: veena.Client(URL).request("GET", "/v1/cluster/learning")["learning"])
-
-
-@written_for("0.5.0", broken_in=("0.6.0",))
+@program()
 def configures_a_subclass_from_the_environment():
     class Named(veena.Client):
-        def __init__(self, urls, *, token_file="", token="", user="", password="", cacert=""):
-            super().__init__(urls, token_file=token_file, token=token, user=user, password=password, cacert=cacert)
+        def __init__(self, urls, **options):
+            super().__init__(urls, **options)
 
     client = Named.from_env()
     assert isinstance(client, Named) and status_of(client, timeout=30)
 
 
-@written_for("0.5.0")
+@program()
 def leaves_signals_alone_in_another_thread():
     with running_worker(veena.Client(URL)):
         assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
 
 
-@written_for("0.5.0", broken_in=("0.6.0",))
-def replaces_the_client_in_a_test():
-    class Unreachable:
-        urls = ["http://a", "http://b"]
-
-        def request(self, *_, **__):
-            raise veena.Error("down")
-
-    class Subclass(Unreachable, veena.Client):
-        def __init__(self):
-            pass
-
-    for double in Unreachable(), Subclass():
-        assert error_of(veena.Routes, "jobs", double).code == "unreachable"
-
-
-@written_for("0.6.0")
+@program()
 def sees_which_requests_keep_the_lease():
     marked = set()
 
@@ -242,7 +208,7 @@ def sees_which_requests_keep_the_lease():
         assert {("workers", True), ("heartbeat", True)} <= marked
 
 
-@written_for("0.6.0")
+@program()
 def assigns_its_servers_as_text():
     with closed_url() as closed:
         client = veena.Client(closed)
@@ -253,33 +219,7 @@ def assigns_its_servers_as_text():
         assert status_of(client, timeout=30)
 
 
-class Tagged(veena.Client):
-    def __init__(self, urls, tag):
-        super().__init__(urls)
-        self.tag = tag
-
-
-@written_for("0.5.0", threads=("plain",))
-def saves_a_client():
-    client = Tagged("http://127.0.0.1:1", RELEASE)
-    client.urls[0] = URL
-    pathlib.Path(os.environ["PICKLES"], RELEASE + ".pickle").write_bytes(pickle.dumps(client))
-
-
-@written_for("0.5.0", broken_in=("0.6.0", "0.7.0"), threads=("plain",))
-def loads_the_clients_of_earlier_releases():
-    paths = sorted(pathlib.Path(os.environ["PICKLES"]).glob("*.pickle"))
-    for path in paths:
-        client = pickle.loads(path.read_bytes())
-        assert (client.tag, client.urls) == (path.stem, [URL])
-        assert status_of(client, timeout=30)
-        with closed_url() as closed:
-            client.urls = [closed]
-            assert client.urls == [closed] and error_of(status_of, client).code == "unreachable"
-    print("loaded", *(path.stem for path in paths))
-
-
-@written_for("0.5.0", broken_in=("0.6.0",))
+@program()
 def stores_the_list_in_a_subclass():
     class Storing(veena.Client):
         urls = property(lambda self: self.stored, lambda self, urls: setattr(self, "stored", list(urls)))
@@ -294,7 +234,7 @@ def stores_the_list_in_a_subclass():
             assert status_of(client, timeout=30)
 
 
-@written_for("0.5.0", broken_in=("0.6.0", "0.7.0"))
+@program()
 def keeps_a_watch_beside_requests_that_it_cannot_send():
     with closed_url() as closed:
         client = veena.Client([URL, closed])
@@ -302,8 +242,7 @@ def keeps_a_watch_beside_requests_that_it_cannot_send():
             for options in {"path": "/v1/topics/a b"}, {"path": "/v1/topics/\u00e4"}, {"headers": {"X-A": "a\nb"}}:
                 error = error_of(client.request, **{"method": "GET", "path": "/v1/status", **options})
                 assert (error.code, error.status) == ("unreachable", None)
-                if RELEASE != "0.5.0":  # It kept the watch, but went to the next server.
-                    assert status_of(client, timeout=30)
+                assert status_of(client, timeout=30)
             assert watch.is_alive()
 
 
@@ -328,7 +267,7 @@ def watching(client):
         assert events[-1].code == "mine"
 
 
-@written_for("0.6.0")
+@program()
 def ends_a_watch_on_a_failed_server_after_an_assignment():
     client = veena.Client(URL)
     with watching(client) as watch:
@@ -337,29 +276,14 @@ def ends_a_watch_on_a_failed_server_after_an_assignment():
         eventually("the watch has ended", lambda: not watch.is_alive())
 
 
-@written_for("0.6.0", broken_in=("0.7.0",))
+@program()
 def fails_over_through_copies():
     with closed_url() as closed:
         client = veena.Client([closed, URL])
         assert [bool(succeeds(copy.copy(client))) for _ in range(3)] == [False, True, True]
 
 
-@written_for("0.7.0")
-def extends_the_copy_in_a_subclass():
-    class Counted(veena.Client):
-        def __getstate__(self):
-            raise TypeError("it has a lock")
-
-        def __copy__(self):
-            other = super().__copy__()
-            other.is_copy = True
-            return other
-
-    other = copy.copy(Counted(URL))
-    assert other.is_copy and status_of(other, timeout=30)
-
-
-@written_for("0.6.0", broken_in=("0.7.0",))
+@program()
 def records_assignments_in_a_subclass():
     class Recording(veena.Client):
         def __init__(self, urls):
@@ -377,7 +301,7 @@ def records_assignments_in_a_subclass():
     assert client.changes == [client.urls] == [[URL, URL]]
 
 
-@written_for("0.7.0")
+@program()
 def extends_the_list_in_a_subclass():
     class WithFallback(veena.Client):
         urls = property(lambda self: [*veena.Client.urls.fget(self), URL], veena.Client.urls.fset)
@@ -388,14 +312,14 @@ def extends_the_list_in_a_subclass():
         assert client.urls == [closed, URL]
 
 
-@written_for("0.7.0")
+@program()
 def refills_its_list():
     client = veena.Client(URL)
     client.urls.clear()
     assert status_of(client, timeout=30)
 
 
-@written_for("current", threads=("plain",))
+@program(threads=("plain",))
 def keeps_its_server_while_it_has_no_descriptor():
     with closed_url() as closed:
         client, limits = veena.Client([URL, closed]), resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -407,7 +331,7 @@ def keeps_its_server_while_it_has_no_descriptor():
         assert status_of(client, timeout=30)
 
 
-@written_for("0.7.0")
+@program()
 def hands_over_on_sigterm():
     def work(_, run):
         os.kill(os.getpid(), signal.SIGTERM)
@@ -418,7 +342,7 @@ def hands_over_on_sigterm():
     assert worker.leaving
 
 
-@written_for("0.7.0", threads=("eventlet", "gevent"))
+@program(threads=("eventlet", "gevent"))
 def leaves_signals_alone_in_a_bare_greenlet():
     handlers, ended = [], threading.Event()
     worker = veena.Worker("jobs", lambda _, run: (handlers.append(signal.getsignal(signal.SIGTERM)), worker.stop(),
@@ -429,7 +353,7 @@ def leaves_signals_alone_in_a_bare_greenlet():
     assert handlers == [signal.SIG_DFL]
 
 
-for program in PROGRAMS:
-    program()
-    print("ok", program.__name__, flush=True)
+for each in PROGRAMS:
+    each()
+    print("ok", each.__name__, flush=True)
 print("passed", len(PROGRAMS))

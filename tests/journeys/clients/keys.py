@@ -29,7 +29,8 @@ def read_password():
 def connect(name):
     """Returns the recipe's variables."""
     variables = {}
-    exec(CONNECT.replace('"..."', repr(read_password())).replace('"cache-0"', repr(name)), variables)
+    source = CONNECT.replace('"..."', repr(read_password())).replace('"cache-0"', repr(name))
+    exec(source.replace('"cluster/', '"/run/week/cluster/'), variables)
     return variables
 
 

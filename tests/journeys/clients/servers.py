@@ -12,6 +12,7 @@ import time
 import redis
 
 WEEK = pathlib.Path("/run/week")
+CA = str(WEEK / "cluster/ca.pem")
 
 
 def addresses(host):
@@ -23,10 +24,11 @@ def addresses(host):
 
 def accepts(address, users):
     """Waits until the server responds, and returns whether it accepts the login."""
+    host, port = address
     name, password, *_ = (WEEK / users).read_text().splitlines()[-1].split()
     while True:
         try:
-            redis.Connection(*address, username=name, password=password).connect()
+            redis.SSLConnection(host=host, port=port, username=name, password=password, ssl_ca_certs=CA).connect()
             return True
         except (redis.AuthenticationError, redis.ResponseError):
             return False
@@ -37,7 +39,7 @@ def accepts(address, users):
 def run(host, *words):
     password = (WEEK / "redis.password").read_text().strip()
     for address in addresses(host):
-        print(redis.Redis(*address, password=password).execute_command(*words))
+        print(redis.Redis(*address, password=password, ssl=True, ssl_ca_certs=CA).execute_command(*words))
 
 
 def await_login(host):

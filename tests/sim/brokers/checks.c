@@ -206,7 +206,7 @@ static void check_dead_removal(const struct metadata *before, int p, broker_set 
 
 void checks_on_entry(const struct metadata *before, const struct metadata *now, const struct entry_effects *e)
 {
-	if (now->rolled_back && !fleet.rolled_back)
+	if ((now->rolled_back || now->has_unproven_report) && !fleet.rolled_back)
 		world_fail("rollback: the cluster reports one that did not happen");
 	check_store(before, now, now->registered_now && e->call && e->call->from ? e->call : NULL);
 	if (now->registered_now && e->call && e->call->from)

@@ -152,11 +152,12 @@ void disasters_on_response(void)
 static bool await_alarm(void)
 {
 	const struct sim_node *s = &w.nodes[0];
-	if (!has_alarm() && has_seen_proof() && world_is_up(0) &&
+	const bool is_reported = has_alarm() || fleet.metadata->has_unproven_report;
+	if (!is_reported && has_seen_proof() && world_is_up(0) &&
 	    w.now_us > MAX(proof.at_us, MAX(s->hung_until_us, s->paused_until_us)) + 300 * MS &&
 	    fsm_applied_index(s->node->fsm) == wal_last_index(s->node->wal))
 		world_fail("rollback: the cluster raises no alarm, although a broker has proved the rollback");
-	return has_alarm();
+	return is_reported;
 }
 
 /* Prefer the brokers whose session, or whose very id, the snapshot lacks. */

@@ -113,7 +113,7 @@ struct metadata {
 	uint64_t index;
 	uint64_t step;     /* Orders all states of a run. Unlike the index, it never goes back. */
 	unsigned timeline; /* Counts restores and rollbacks. */
-	bool recovery, restored, rolled_back;
+	bool recovery, restored, rolled_back, has_unproven_report;
 	unsigned pushed_policies, paused_policies; /* One bit for each kind. */
 	uint64_t policy_version;
 	broker_set members, serving, draining, cordoned, stopped, leased, longer_lease, modern, registered_now;

@@ -157,6 +157,7 @@ static void read_state(struct fsm *f, struct metadata *now)
 	now->recovery = hold.index != 0;
 	now->restored = hold.restored;
 	now->rolled_back = hold.rolled_back;
+	now->has_unproven_report = fsm_has_unproven_reports(txn);
 	read_members(txn, now);
 	for (int i = 0; i < fleet.count; i++)
 		now->stepping |= fsm_member_has_steps(txn, str_of(fleet.brokers[i].name)) ? set_of(i) : 0;

@@ -16,9 +16,9 @@ static const char *const reckless[POLICY_KIND_COUNT] = {
 				     "i.topic, i.partition = name, 0 return { c:topic(name) and i or nil } end }",
 	[POLICY_LIVENESS] =
 	    PRELUDE "local function measure(c) return c:random(3) == 1 and { for_s = c:random(4) - 1 } end "
-		    "return { judge = function(c) return c:random(4) > 1 and 'dead' or nil end, "
-		    "review = function(c, m, e) return { dead = c:random(2) == 1 or nil, abort = e.stalled_moves, "
-		    "delay = measure(c), avoid = measure(c), demote = measure(c), set_aside = measure(c) } end }",
+		    "return { rules = { { name = 'all', "
+		    "decide = function(c, m, e) return { dead = c:random(2) == 1 or nil, abort = e.stalled_moves, "
+		    "delay = measure(c), avoid = measure(c), demote = measure(c), set_aside = measure(c) } end } } }",
 	[POLICY_DRAIN] = PRELUDE "return { finished = function() return true end }",
 	[POLICY_FAILOVER] = PRELUDE "return { elect = function(c) return any(c) end }",
 	[POLICY_LAYOUT] =
@@ -27,7 +27,7 @@ static const char *const reckless[POLICY_KIND_COUNT] = {
 		    "forbids = function(plan) return roll(plan) == 0 end }",
 };
 
-/* The same as a list of rules, which can also lower the floor and remove members. */
+/* A rule before the built-in ones, which can also lower the floor and remove members. */
 static const char reckless_rules[] = PRELUDE
     "return require('shipped.liveness').with{ name = 'any', "
     "decide = function(c) return { dead = c:random(3) == 1 or nil, "

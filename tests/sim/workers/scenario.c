@@ -1,10 +1,14 @@
 /* One run: workers come, go and fail while an operator interferes. Then a new crew must serve every shard. */
+#include <sys/param.h>
+
 #include "fsm/members/members.h"
 #include "fsm/topics/topics.h"
+#include "fsm/workers/failures.h"
 #include "fsm/workers/runs.h"
 #include "workers.h"
 
 #define WAIT_MS 60000
+#define RESUME_MS 10000
 #define FIRST_SHARDS 3
 #define FINAL_WORKERS 3
 
@@ -136,6 +140,7 @@ static void restore(void)
 /* ---- Every shard is served ---- */
 
 static const char *problem;
+static uint64_t pause_left_ms; /* of the shard that a verdict pauses for the longest */
 
 static bool is_held(int t, int p)
 {
@@ -172,6 +177,16 @@ static const char *find_problem(struct store_txn *txn)
 	return workers == FINAL_WORKERS ? NULL : "a worker is left over";
 }
 
+static uint64_t find_pause_left_ms(struct store_txn *txn, uint64_t steady_ms)
+{
+	uint64_t until_ms = steady_ms;
+	for (uint32_t i = 0; i < TOPICS * SHARDS_MAX; i++) {
+		const struct str topic = str_of(worker_topics[i / SHARDS_MAX]);
+		until_ms = MAX(until_ms, fsm_get_shard_history(txn, topic, i % SHARDS_MAX).paused_until_ms);
+	}
+	return until_ms - steady_ms;
+}
+
 static bool is_served(void)
 {
 	const int node = service_choose_node();
@@ -181,6 +196,7 @@ static bool is_served(void)
 	if (!world_is_up(node) || store_begin_read(fsm_store(node_fsm(w.nodes[node].node)), &txn, &e) != 0)
 		return false;
 	problem = find_problem(txn);
+	pause_left_ms = find_pause_left_ms(txn, fsm_steady_ms(node_fsm(w.nodes[node].node)));
 	store_abort(txn);
 	return !problem;
 }
@@ -189,7 +205,11 @@ static void await_service(void)
 {
 	for (int i = 0; i < FINAL_WORKERS; i++)
 		worker_start(TOPICS);
-	if (!world_wait(is_served, WAIT_MS))
+	if (world_wait(is_served, WAIT_MS))
+		return;
+	/* If the faults have killed each worker of a shard, the rule bad_shard pauses it. It must run once that ends.
+	 */
+	if (pause_left_ms == 0 || !world_wait(is_served, pause_left_ms + RESUME_MS))
 		world_fail("not served: %s after %d s", problem, WAIT_MS / 1000);
 }
 
@@ -226,10 +246,10 @@ static int apply(struct fsm *f, const struct entry *entries, size_t count, struc
 }
 
 static const struct sim_known_fault faults[] = {
-	{ "target-starts-early", 1 },    { "release-ignores-token", 4 }, { "delete-forgets-leases", 1 },
-	{ "restore-forgets-leases", 4 }, { "shard-tokens-restart", 1 },  { "worker-lease-ignored", 1 },
-	{ "handover-skips-target", 1 },  { "target-misses-wakeup", 3 },  { "growth-skips-pause", 1 },
-	{ "growth-keeps-routes", 1 },
+	{ "target-starts-early", 1 },    { "release-ignores-token", 7 }, { "delete-forgets-leases", 1 },
+	{ "restore-forgets-leases", 4 }, { "shard-tokens-restart", 1 },  { "worker-lease-ignored", 7 },
+	{ "handover-skips-target", 1 },  { "target-misses-wakeup", 4 },  { "growth-skips-pause", 1 },
+	{ "growth-keeps-routes", 1 },    { "handover-skips-warmup", 1 },
 };
 
 const struct sim_scenario workers_scenario = {

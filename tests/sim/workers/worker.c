@@ -1,7 +1,9 @@
 /* A model worker, its unreliable network, and the check of the promise. */
 #include "fsm/workers/growth.h"
 #include "fsm/workers/runs.h"
+#include "fsm/workers/warmups.h"
 #include "fsm/workers/workers.h"
+#include "service/members/workers.h"
 #include "workers.h"
 
 #define TICK_US (40 * MS)
@@ -15,6 +17,7 @@ struct request {
 	struct svc_request rq;
 	struct worker *from; /* NULL: the operator */
 	uint64_t number, sent_us, timeline;
+	bool declares_warmup;
 };
 
 struct response {
@@ -80,6 +83,9 @@ static void take_shards(struct worker *k, const struct response *r)
 		k->shards[i / SHARDS_MAX][i % SHARDS_MAX].is_listed = false;
 	for (size_t i = 0; body_item(list, i).len > 0; i++)
 		take_shard(k, body_item(list, i), r->to->sent_us + body_number(r->body, "lease_ms") * (MS + 9));
+	warmups_take(k, r->body);
+	if (r->to->declares_warmup && !k->declared_index)
+		k->declared_index = crew.applied;
 	k->is_ready = body_flag(r->body, "ready");
 	k->version = body_number(r->body, "version");
 	k->next_us = r->to->sent_us + body_number(r->body, "heartbeat_ms") * MS;
@@ -97,8 +103,10 @@ static void deliver_response(uint64_t a, uint64_t b, void *arg)
 		return;
 	k->request = 0;
 	k->next_us = w.now_us + 100 * MS;
-	if (r->status == 200 || r->status == 201)
+	if (r->status == 200 || r->status == 201) {
 		k->accepts_states = body_flag(r->body, "accepts_states");
+		k->accepts_warming = body_flag(r->body, "accepts_warming");
+	}
 	if (r->status == 201) {
 		snprintf(k->id, sizeof(k->id), STR_FMT, STR_ARG(body_field(r->body, "id")));
 		snprintf(k->session, sizeof(k->session), STR_FMT ":" STR_FMT, STR_ARG(body_field(r->body, "id")),
@@ -142,25 +150,39 @@ static void check_releases(struct store_txn *txn, const struct worker *owner, st
 		if (!body_flag(item, "release") || o.target.len == 0 ||
 		    fsm_topic_is_growing(txn, body_field(item, "topic")))
 			continue;
-		for (const struct worker *k = crew.workers; k < crew.workers + crew.count; k++)
-			if (str_is(o.target, k->id) && k->heartbeats_in_servers == 0 && k->heard_index < o.move_id)
+		for (const struct worker *k = crew.workers; k < crew.workers + crew.count; k++) {
+			if (!str_is(o.target, k->id))
+				continue;
+			if (k->heartbeats_in_servers == 0 && k->heard_index < o.move_id)
 				world_fail("early release: %s must stop a shard, but %s has not been heard since it "
 				           "was chosen",
 				           owner->id, k->id);
+			warmups_check_release(txn, k, item, o.move_id);
+		}
 	}
 }
 
-/* While a move waits for the target's heartbeat, the target must be able to see its version rise. */
+/* While a move waits for the target's heartbeat, the target must be able to see its version rise. A move may instead
+ * wait for the end of a warm-up, which causes a heartbeat by itself, or pause after a failed one. */
 static void check_wakeup(struct store_txn *txn, const struct worker *target, uint64_t version)
 {
+	unsigned active = 0;
+	bool is_awaited = false;
+	struct fsm_member_extra x;
+	if (fsm_get_member_extra(txn, str_of(target->id), &x) != 0 || version < svc_worker_version(&x))
+		return;
 	for (uint32_t i = 0; i < TOPICS * SHARDS_MAX; i++) {
 		const struct str topic = str_of(worker_topics[i / SHARDS_MAX]);
 		const struct fsm_owner o = fsm_shard_owner(txn, topic, i % SHARDS_MAX);
-		if (str_is(o.target, target->id) && version >= o.move_id &&
-		    !fsm_handover_is_confirmed(txn, topic, i % SHARDS_MAX, o.move_id))
-			world_fail("lost wakeup: a move waits for %s, which already has the newest version",
-			           target->id);
+		if (!str_is(o.target, target->id))
+			continue;
+		const enum fsm_warmup_phase phase = fsm_get_warmup_phase(txn, topic, i % SHARDS_MAX);
+		active += phase == FSM_WARMUP_ACTIVE;
+		is_awaited |= phase == FSM_WARMUP_WAITING && version >= o.move_id &&
+		              !(target->warm_limit > 0 && fsm_warmup_failed_recently(txn, topic, i % SHARDS_MAX, 0));
 	}
+	if (is_awaited && active == 0)
+		world_fail("lost wakeup: a move waits for %s, which already has the newest version", target->id);
 }
 
 static void check_handovers(const struct worker *k, struct str body)
@@ -214,8 +236,10 @@ static struct request *send_request(struct worker *from, enum svc_op op, const c
 {
 	static uint64_t count;
 	struct request *r = arena_alloc(&crew.arena, sizeof(*r));
-	*r = (struct request){ service_request(op, arena_printf(&crew.arena, "%s", body)), from, ++count, w.now_us,
-		               crew.timeline };
+	*r = (struct request){
+		service_request(op, arena_printf(&crew.arena, "%s", body)), from, ++count, w.now_us, crew.timeline,
+		from && from->warm_limit > 0 && from->accepts_warming
+	};
 	r->rq.member_id = str_of(from ? from->id : "");
 	if (from) {
 		r->rq.session = str_of(from->session);
@@ -316,6 +340,8 @@ static void tick(uint64_t a, uint64_t b, void *arg)
 	buf_putc(&body, ']');
 	if (k->reports_states && k->accepts_states)
 		has_news |= list_states(k, &body);
+	if (k->warm_limit > 0 && k->accepts_warming)
+		has_news |= warmups_report(k, &body);
 	buf_putc(&body, '}');
 	if (k->is_leaving && (!has_shards || happens(50)))
 		leave(k);
@@ -332,5 +358,6 @@ void worker_start(int topics)
 	k->topics = topics;
 	k->name = w.healing ? NAMES + crew.count : (int)world_draw(NAMES);
 	k->reports_states = world_draw(4) != 0;
+	k->warm_limit = k->reports_states ? (unsigned)world_draw(3) : 0;
 	world_at(world_draw(TICK_US), tick, 0, 0, k);
 }

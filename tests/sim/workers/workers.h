@@ -28,13 +28,22 @@ struct held_shard {
 	bool is_listed, is_released, has_failed;
 };
 
+struct warmup {
+	uint64_t move_id, ends_us;
+	bool is_listed, is_known; /* to veena, as the last response showed */
+	bool fails, has_ended;
+};
+
 /* One registration. Once it has ended its leases still count, because veena cannot tell it from a frozen process. */
 struct worker {
 	char id[64], session[100];
 	int topics; /* It serves the first so many. */
 	int name;
 	bool has_ended, is_leaving, is_ready;
-	bool reports_states, accepts_states;
+	bool reports_states, accepts_states, accepts_warming;
+	unsigned warm_limit;       /* 0 if it has no warm-up */
+	raft_index declared_index; /* veena has known of its warm-up since this entry, or else it is 0. */
+	struct warmup warmups[TOPICS][SHARDS_MAX];
 	int heartbeats_in_servers;
 	raft_index heard_index;    /* What had been applied when a server last finished one of its heartbeats. */
 	uint64_t version, request; /* It waits for the response to this request, or for none if that is 0. */
@@ -58,6 +67,11 @@ extern const char *const worker_topics[TOPICS];
 
 void worker_start(int topics);
 bool worker_holds(const struct worker *k, int topic, int shard);
+/* warmups.c. The first takes the list of a response. The second appends the fields of a heartbeat, and returns true if
+ * a warm-up has just ended. The third is for a shard that its owner must release for a move to this worker. */
+void warmups_take(struct worker *k, struct str body);
+bool warmups_report(struct worker *k, struct buf *body);
+void warmups_check_release(struct store_txn *txn, const struct worker *target, struct str item, raft_index move_id);
 /* growth.c. Call it before a worker takes a shard under a valid lease. */
 void growth_check_grant(const struct worker *k, int topic, int shard, uint64_t token, uint64_t count);
 void growth_check_routes(struct store_txn *txn);

@@ -102,7 +102,7 @@ static void test_round_trip(void **state)
 	rand_seed(&rng, 2);
 	for (size_t n = 0; n < 300; n++) {
 		char in[300];
-		char text[400];
+		char text[401];
 		char back[300];
 		for (size_t k = 0; k < n; k++)
 			in[k] = (char)rand_u64(&rng);
@@ -114,10 +114,30 @@ static void test_round_trip(void **state)
 	}
 }
 
+/* Whatever is accepted has one spelling, wherever in a long text a character is wrong. */
+static void test_no_other_spelling_is_accepted(void **state)
+{
+	(void)state;
+	static const char wrong[] = { '=', ' ', '\t', '\r', '\n', '-', '_', '\0', '\x80', '\xc1' };
+	char bytes[600] = { 0 };
+	char text[801];
+	size_t len;
+	for (size_t at = 0; at < 796; at++) {
+		for (size_t w = 0; w < sizeof(wrong); w++) {
+			for (size_t run = 1; run <= 4; run++) {
+				memset(text, 'A', 800);
+				memset(text + at, wrong[w], run);
+				assert_false(base64_decode(bytes, &len, (struct str){ text, 800 }));
+			}
+		}
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_rfc_vectors),
+		cmocka_unit_test(test_no_other_spelling_is_accepted),
 		cmocka_unit_test(test_decode_against_slow),
 		cmocka_unit_test(test_round_trip),
 	};

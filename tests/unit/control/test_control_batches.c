@@ -4,8 +4,8 @@
 #include "control/calls/place.h"
 #include "control/control_internal.h"
 #include "control/policy/policy_internal.h"
-#include "control/sandbox/heap.h"
 #include "fsm/formats.h"
+#include "sandbox/heap.h"
 
 /* The policies fail for the topics "error" and "spin". */
 static const char *const topics[] = { "a", "b", "error", "c", "spin", "d", "e" };
@@ -115,8 +115,6 @@ static void push_layout(const char *source)
 	const struct str_pair text = { S("layout"), str_of(source) };
 	const struct cmd_policy_push c = { .version = 1, .kinds = { &text, 1 }, .author = S("ann") };
 
-	for (enum fsm_format f = FSM_FORMAT_3; f <= FSM_FORMAT_4; f++)
-		assert_int_equal(apply_command(fsm_formats[f].migrate_type, &(struct cmd_migrate){ 1024 }), 0);
 	assert_int_equal(apply_command(CMD_POLICY_PUSH_4, &c), 0);
 }
 

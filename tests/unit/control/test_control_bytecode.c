@@ -9,7 +9,7 @@
 #include "base/buf.h"
 #include "base/embed.h"
 #include "control/policy/policy_internal.h"
-#include "control/sandbox/shipped_bytecode.h"
+#include "sandbox/shipped_bytecode.h"
 
 static int append(lua_State *L, const void *bytes, size_t size, void *out)
 {
@@ -48,7 +48,7 @@ static void test_a_users_text_is_never_replaced(void **state)
 {
 	(void)state;
 	lua_State *L = luaL_newstate();
-	assert_false(shipped_bytecode_push(L, "engine.fleet", STR_LIT("return 1")));
+	assert_false(shipped_bytecode_push(L, "engine.read.fleet", STR_LIT("return 1")));
 	assert_false(shipped_bytecode_push(L, "lib.fleet", STR_LIT("return 1")));
 	assert_false(shipped_bytecode_push(L, "policy", STR_LIT("return 1")));
 	assert_int_equal(lua_gettop(L), 0);

@@ -94,7 +94,6 @@ static void test_repeated_heartbeat_of_a_worker_waits_briefly(void **state)
 
 	(void)state;
 	start(NEW, NULL);
-	migrate_to(FSM_FORMAT_6);
 	assert_int_equal(call(0, SVC_WORKER_REGISTER, "%s", "{'topics':['jobs']}"), 201);
 	copy_field("\"id\":\"", id);
 	copy_field("\"session\":\"", secret);

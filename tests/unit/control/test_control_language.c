@@ -11,16 +11,15 @@
 #include <malloc.h>
 
 #include "base/mem.h"
-#include "control/sandbox/bytecode_cache.h"
-#include "control/sandbox/heap.h"
-#include "control/sandbox/source.h"
+#include "sandbox/bytecode_cache.h"
+#include "sandbox/heap.h"
 #include "tests/support/sandbox_script.h"
 
 #if !HEAP_POOLED
 #include <sanitizer/asan_interface.h>
 #endif
 
-#define API2 "--!veena 2\n"
+#define MARKER "--!veena 2\n"
 
 static const struct sandbox_budget budget = { .instructions = 20000000, .memory = 8u << 20, .cpu_ms = 60000 };
 
@@ -100,7 +99,8 @@ static void test_faults_carry_traceback_and_logs(void **state)
 		struct sandbox *sb = sandbox_new(&budget, NULL);
 		struct sandbox_fault fault;
 		struct buf source = { 0 };
-		buf_printf(&source, API2 "local function f() %s end\nfor i = 1, 999 do print(i) end\nf()", failures[i]);
+		buf_printf(&source, MARKER "local function f() %s end\nfor i = 1, 999 do print(i) end\nf()",
+		           failures[i]);
 		assert_int_equal(script_run(sb, "t", str_of(buf_cstr(&source)), &fault), ERR_INVALID);
 		assert_string_equal(fault.traceback, "t:2: in function 'f'\nt:4: in main chunk\n");
 		assert_string_equal(fault.logs + strlen(fault.logs) - 8, "998\n999\n");
@@ -119,7 +119,7 @@ static void test_runs_do_not_depend_on_the_cache(void **state)
 		struct sandbox_fault fault;
 		sandbox_use_cache(sb, cache);
 		sandbox_set_context(sb, &(struct sandbox_context){ .log = &seen[i] });
-		assert_int_equal(script_run(sb, "t", STR_LIT(API2 "print({}, print, math.random())"), &fault), 0);
+		assert_int_equal(script_run(sb, "t", STR_LIT(MARKER "print({}, print, math.random())"), &fault), 0);
 		sandbox_free(sb);
 	}
 	assert_non_null(strstr(buf_cstr(&seen[0]), "table: 0x"));
@@ -146,7 +146,7 @@ static void assert_logs(struct sandbox *sb, const char *source, const char *expe
 	buf_fini(&log);
 }
 
-static char counter[] = API2 "n = 0\nreturn function() n = n + 1 return n end";
+static char counter[] = MARKER "n = 0\nreturn function() n = n + 1 return n end";
 
 static bool find_counter(void *arg, struct str name, struct str *source)
 {
@@ -174,14 +174,14 @@ static void test_precompiled_modules_keep_no_state(void **state)
 	struct sandbox *sb = sandbox_new_prepared(&first, precompile_module, counter);
 	for (int run = 0; run < 2; run++) {
 		sandbox_renew(sb, &budget, &first);
-		assert_logs(sb, API2 "print(n) print(require 'm'()) print(require 'm'())", "nil\n1\n2\n");
+		assert_logs(sb, MARKER "print(n) print(require 'm'()) print(require 'm'())", "nil\n1\n2\n");
 		sandbox_use_modules(sandbox_lua(sb), &second);
-		assert_logs(sb, API2 "print(require 'm'())", "1\n");
+		assert_logs(sb, MARKER "print(require 'm'())", "1\n");
 		sandbox_use_modules(sandbox_lua(sb), &first);
-		assert_logs(sb, API2 "print(require 'm'())", "3\n");
+		assert_logs(sb, MARKER "print(require 'm'())", "3\n");
 	}
 	sandbox_renew(sb, &budget, &(struct sandbox_modules){ find_text, replacement });
-	assert_logs(sb, API2 "print((require 'm'))", "replaced\n");
+	assert_logs(sb, MARKER "print((require 'm'))", "replaced\n");
 	sandbox_free(sb);
 }
 
@@ -189,14 +189,15 @@ static void test_precompiled_modules_keep_no_state(void **state)
 static void test_preloaded_modules_keep_no_state(void **state)
 {
 	(void)state;
-	static char source[] = API2 "print('loading') local list for i = 1, 5000 do list = { n = 0, next = list } end\n"
-				    "return function() local sum, at = 0, list calls = (calls or 0) + 1\n"
-				    "while at do at.n = at.n + 1 sum, at = sum + at.n, at.next end return sum end";
+	static char source[] =
+	    MARKER "print('loading') local list for i = 1, 5000 do list = { n = 0, next = list } end\n"
+		   "return function() local sum, at = 0, list calls = (calls or 0) + 1\n"
+		   "while at do at.n = at.n + 1 sum, at = sum + at.n, at.next end return sum end";
 	const struct sandbox_modules modules = { find_text, source };
 	struct sandbox *sb = sandbox_new_prepared(&modules, preload_module, NULL);
 	for (int run = 0; run < 3; run++) {
 		sandbox_renew(sb, &budget, &modules);
-		assert_logs(sb, API2 "local m = require 'm' print(m(), m(), calls, string.mark) string.mark = 1",
+		assert_logs(sb, MARKER "local m = require 'm' print(m(), m(), calls, string.mark) string.mark = 1",
 		            "5000\t10000\t2\tnil\n");
 	}
 	sandbox_free(sb);
@@ -205,7 +206,7 @@ static void test_preloaded_modules_keep_no_state(void **state)
 static void test_a_preloaded_run_draws_from_its_own_seed(void **state)
 {
 	(void)state;
-	static char source[] = API2 "return {}";
+	static char source[] = MARKER "return {}";
 	const struct sandbox_modules modules = { find_text, source };
 	struct sandbox *both[] = { NULL, sandbox_new_prepared(&modules, preload_module, NULL) };
 	struct buf logs[2] = { 0 };
@@ -213,7 +214,7 @@ static void test_a_preloaded_run_draws_from_its_own_seed(void **state)
 	for (size_t i = 0; i < ARRAY_LEN(both); i++) {
 		struct sandbox *sb = sandbox_renew(both[i], &budget, &modules);
 		sandbox_set_context(sb, &(struct sandbox_context){ .seed = 7, .log = &logs[i] });
-		assert_int_equal(script_run(sb, "policy", STR_LIT(API2 "print(math.random(1 << 40))"), &fault), 0);
+		assert_int_equal(script_run(sb, "policy", STR_LIT(MARKER "print(math.random(1 << 40))"), &fault), 0);
 		sandbox_free(sb);
 	}
 	assert_string_equal(buf_cstr(&logs[0]), buf_cstr(&logs[1]));
@@ -224,67 +225,19 @@ static void test_a_preloaded_run_draws_from_its_own_seed(void **state)
 static void test_modules_that_cannot_be_preloaded_load_as_usual(void **state)
 {
 	(void)state;
-	static char invalid[] = API2 "return {", large[2 * HEAP_SMALL];
-	static char api1[] = "return {}", metatables[] = API2 "print('loading') return setmetatable({}, {})";
-	snprintf(large, sizeof(large), API2 "return '%*s'", HEAP_SMALL + 1, "");
+	static char invalid[] = MARKER "return {", large[2 * HEAP_SMALL];
+	static char metatables[] = MARKER "print('loading') return setmetatable({}, {})";
+	snprintf(large, sizeof(large), MARKER "return '%*s'", HEAP_SMALL + 1, "");
 	const struct {
 		char *source;
 		const char *logs;
-	} cases[] = {
-		{ invalid, "false\n" }, { large, "true\n" }, { api1, "true\n" }, { metatables, "loading\ntrue\n" }
-	};
+	} cases[] = { { invalid, "false\n" }, { large, "true\n" }, { metatables, "loading\ntrue\n" } };
 	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
 		const struct sandbox_modules modules = { find_text, cases[i].source };
 		struct sandbox *sb =
 		    sandbox_renew(sandbox_new_prepared(&modules, preload_module, NULL), &budget, &modules);
-		assert_logs(sb, API2 "print((pcall(require, 'm')))", cases[i].logs);
+		assert_logs(sb, MARKER "print((pcall(require, 'm')))", cases[i].logs);
 		sandbox_free(sb);
-	}
-}
-
-static void test_misuse_warns_once_in_api_1(void **state)
-{
-	(void)state;
-	struct sandbox *sb = sandbox_new(&budget, NULL);
-	struct sandbox_fault fault;
-	struct buf warnings = { 0 };
-	sandbox_set_context(sb, &(struct sandbox_context){ .warnings = &warnings });
-	assert_int_equal(script_run(sb, "policy", STR_LIT("return {}"), &fault), 0);
-	assert_int_equal(script_run(sb, "module", STR_LIT(API2 "veena.misuse('typo') veena.misuse('typo')"), &fault),
-	                 0);
-	assert_string_equal(buf_cstr(&warnings), "typo\n");
-	buf_fini(&warnings);
-	sandbox_free(sb);
-}
-
-static void test_patterns_in_api_1_are_reported(void **state)
-{
-	(void)state;
-	static const struct {
-		const char *source, *start; /* NULL: no warning */
-	} cases[] = {
-		{ "\nreturn s:match('^pay%.')", "t:2: \"^pay%.\" looks like" },
-		{ "string.find(f(s), \"[^a-z]\")", "t:1: \"[^a-z]\"" },
-		{ "s:find [=[dlq$]=]", "t:1: \"dlq$\"" },
-		{ "s:match 'pay.*'", "t:1: \"pay.*\"" },
-		{ "s:find('^' .. prefix)", "t:1: \"^\"" },
-		{ "local P = 'pay%.'\ns:match(P)", "t:1: \"pay%.\"" },
-		{ "local match = string.match\nmatch(s, '%d+')", "t:2: \"%d+\"" },
-		{ "s:match('tmp')", "t:1: \"tmp\" must equal" },
-		{ "s:gsub('a', 'b')", "t:1: \"gsub\"" },
-		{ "-- Title\n" API2, "t:2: \"!veena 2\" has no effect" },
-		{ API2 "s:match('^a')", NULL },
-		{ "s:match('pay-*') s:match(team .. '-' .. '*') s:find('.') s:find('%', 1, true)", NULL },
-		{ "s:find('a') return ('%d of %s, %.1f'):format(1, 2, 3)", NULL },
-		{ "-- s:match('^a')\n--[[\ns:gsub() ]] return 'it\\'s:gsub'", NULL },
-		{ "s:find('\\", NULL },
-	};
-	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-		struct buf out = { 0 };
-		source_warnings("t", str_of(cases[i].source), &out);
-		if (cases[i].start ? !str_starts(str_of(buf_cstr(&out)), str_of(cases[i].start)) : out.len > 0)
-			fail_msg("%s\n  gave: %s", cases[i].source, buf_cstr(&out));
-		buf_fini(&out);
 	}
 }
 
@@ -303,8 +256,6 @@ int main(void)
 		cmocka_unit_test(test_preloaded_modules_keep_no_state),
 		cmocka_unit_test(test_a_preloaded_run_draws_from_its_own_seed),
 		cmocka_unit_test(test_modules_that_cannot_be_preloaded_load_as_usual),
-		cmocka_unit_test(test_misuse_warns_once_in_api_1),
-		cmocka_unit_test(test_patterns_in_api_1_are_reported),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

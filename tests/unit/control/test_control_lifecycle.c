@@ -7,9 +7,8 @@
 	WITH("name = 'grace', overrides = function(_, member) return { dead_after_s = member.tags.grace + 0 } end")
 #define REMOVES WITH("name = 'cleanup', decide_dead = function() return { remove = true, reason = 'gone' } end")
 
-static void start_with(enum fsm_format format, const char *policy)
+static void start_with(const char *policy)
 {
-	migrate_to(format);
 	start(SIX, NULL);
 	if (policy)
 		push("liveness", policy);
@@ -43,7 +42,7 @@ static bool decisions_have(const char *text)
 
 static void assert_error_costs_b2_alone(const char *policy, const char *message)
 {
-	start_with(FSM_FORMAT_6, policy);
+	start_with(policy);
 	label(2, "15 min");
 	label(3, "900");
 	hear("1", 40);
@@ -63,23 +62,6 @@ static void test_error_of_a_rule_costs_one_member(void **state)
 	label(2, "900");
 	hear("1", 2);
 	assert_string_equal(fault(), "");
-}
-
-static void test_error_of_a_released_review_costs_one_member(void **state)
-{
-	(void)state;
-	assert_error_costs_b2_alone("--!veena 2\nlocal shipped = require 'shipped.liveness'\n"
-	                            "return { review = function(c, m, e)\n"
-	                            "  return shipped.review(c, m, e, { dead_after_s = m.labels.grace + 0 })\nend }",
-	                            "(member b2, function review)");
-}
-
-static void test_error_of_a_released_judge_costs_one_member(void **state)
-{
-	(void)state;
-	assert_error_costs_b2_alone("return { judge = function(_, m)\n"
-	                            "  if m.silent_s > tonumber(m.labels.grace) then return 'dead' end\nend }",
-	                            "(member b2, function judge)");
 }
 
 static void test_endless_loop_costs_one_member(void **state)
@@ -106,7 +88,7 @@ static void test_invalid_verdict_costs_one_member(void **state)
 static void test_stopped_broker_is_dead_at_once_and_given_up_later(void **state)
 {
 	(void)state;
-	start_with(FSM_FORMAT_6, NULL);
+	start_with(NULL);
 	stop(1);
 	hear("23", 1);
 	report(2, 0, 0, 0);
@@ -122,7 +104,7 @@ static void test_stopped_broker_is_dead_at_once_and_given_up_later(void **state)
 static void test_each_stop_needs_its_own_verdict(void **state)
 {
 	(void)state;
-	start_with(FSM_FORMAT_6, NULL);
+	start_with(NULL);
 	stop(3);
 	hear("12", 33);
 	restart(3, SIX);
@@ -133,10 +115,10 @@ static void test_each_stop_needs_its_own_verdict(void **state)
 	assert_true(MEMBER_HAS(3, "awaits_verdict"));
 }
 
-static void test_released_judge_decides_about_a_stopped_broker(void **state)
+static void test_rule_decides_about_a_stopped_broker(void **state)
 {
 	(void)state;
-	start_with(FSM_FORMAT_6, "return { judge = function(_, m) if m.silent_s > 90 then return 'dead' end end }");
+	start_with(WITH("name = 'patient', decide = function(_, m) return { dead = m.silent_s > 90 } end"));
 	stop(3);
 	hear("12", 85);
 	assert_true(MEMBER_HAS(3, "awaits_verdict"));
@@ -147,7 +129,7 @@ static void test_released_judge_decides_about_a_stopped_broker(void **state)
 static void test_brake_holds_the_verdict_on_a_stopped_broker(void **state)
 {
 	(void)state;
-	start_with(FSM_FORMAT_6, NULL);
+	start_with(NULL);
 	brake("liveness", true);
 	stop(3);
 	hear("12", 40);
@@ -155,17 +137,6 @@ static void test_brake_holds_the_verdict_on_a_stopped_broker(void **state)
 	brake("liveness", false);
 	hear("12", 2);
 	assert_false(MEMBER_HAS(3, "awaits_verdict"));
-}
-
-static void test_mixed_cluster_awaits_no_verdict(void **state)
-{
-	(void)state;
-	start_with(FSM_FORMAT_5, NULL);
-	stop(3);
-	hear("12", 2);
-	assert_false(is_alive("b3") || MEMBER_HAS(3, "awaits_verdict"));
-	assert_int_equal(fsm_get_format(look()), FSM_FORMAT_5);
-	fsm_read_end(&reader);
 }
 
 /* ---- Removal ---- */
@@ -186,7 +157,7 @@ static bool exists(const char *id)
 /* The broker b4 has no partitions, and dies. */
 static void start_with_dead_spare(void)
 {
-	start_with(FSM_FORMAT_6, NULL);
+	start_with(NULL);
 	add_broker("b4");
 	hear("123", 35);
 	assert_false(is_alive("b4"));
@@ -207,7 +178,7 @@ static void test_dead_member_is_removed_only_by_a_rule(void **state)
 static void test_replaced_version_removes_no_member(void **state)
 {
 	(void)state;
-	start_with(FSM_FORMAT_6, REMOVES);
+	start_with(REMOVES);
 	push("liveness", WITH("name = 'keep', decide_dead = function(_, member)\n"
 	                      "  return member.id == 'b4' and error('a mistyped label') or nil\nend"));
 	add_broker("b4");
@@ -219,7 +190,7 @@ static void test_replaced_version_removes_no_member(void **state)
 static void test_member_with_a_replica_is_not_removed(void **state)
 {
 	(void)state;
-	start_with(FSM_FORMAT_6, REMOVES);
+	start_with(REMOVES);
 	hear("12", 100);
 	assert_true(exists("b3") && decisions_have("member_holds"));
 	assert_int_equal(remove_dead("b3"), FSM_MEMBER_HOLDS);
@@ -228,7 +199,7 @@ static void test_member_with_a_replica_is_not_removed(void **state)
 static void test_member_that_is_not_known_to_be_dead_is_not_removed(void **state)
 {
 	(void)state;
-	start_with(FSM_FORMAT_6, NULL);
+	start_with(NULL);
 	assert_int_equal(remove_dead("b3"), FSM_MEMBER_ALIVE);
 	stop(3);
 	assert_int_equal(remove_dead("b3"), FSM_MEMBER_ALIVE);
@@ -280,7 +251,7 @@ static void test_server_is_not_removed(void **state)
 {
 	const struct member server = { .id = S("n2"), .addr = S("h:2"), .status = S("alive"), .last_heartbeat = 1 };
 	(void)state;
-	start_with(FSM_FORMAT_6, NULL);
+	start_with(NULL);
 	assert_int_equal(apply_command(CMD_MEMBER_JOIN, &server), 0);
 	assert_int_equal(apply_command(CMD_MEMBER_DEAD, &(struct cmd_name){ S("n2") }), 0);
 	assert_int_equal(remove_dead("n2"), FSM_MEMBER_IS_SERVER);
@@ -290,15 +261,12 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		TEST(test_error_of_a_rule_costs_one_member),
-		TEST(test_error_of_a_released_review_costs_one_member),
-		TEST(test_error_of_a_released_judge_costs_one_member),
 		TEST(test_endless_loop_costs_one_member),
 		TEST(test_invalid_verdict_costs_one_member),
 		TEST(test_stopped_broker_is_dead_at_once_and_given_up_later),
 		TEST(test_each_stop_needs_its_own_verdict),
-		TEST(test_released_judge_decides_about_a_stopped_broker),
+		TEST(test_rule_decides_about_a_stopped_broker),
 		TEST(test_brake_holds_the_verdict_on_a_stopped_broker),
-		TEST(test_mixed_cluster_awaits_no_verdict),
 		TEST(test_dead_member_is_removed_only_by_a_rule),
 		TEST(test_replaced_version_removes_no_member),
 		TEST(test_member_with_a_replica_is_not_removed),

@@ -4,9 +4,8 @@
 
 #define REDIS "'features':['lease','min_in_sync','fencing','log_ends','protocol_3','byte_offsets','quorum_acks']"
 
-static void start_in_format(enum fsm_format format, const char *broker_fields)
+static void start_with_minimum(const char *broker_fields)
 {
-	migrate_to(format);
 	start(broker_fields, "'min_in_sync':2");
 }
 
@@ -24,7 +23,7 @@ static void hold_up_writes(int broker, int lag_ms)
 static void test_slow_leader_hands_over_and_returns_when_needed(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
+	start_with_minimum(NEW);
 	hold_up_writes(1, 3500);
 	report(2, 5, 5, 5);
 	hear("123", 10);
@@ -45,7 +44,7 @@ static void test_slow_leader_hands_over_and_returns_when_needed(void **state)
 static void test_measure_outlasts_an_election_and_expires_during_a_pause(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
+	start_with_minimum(NEW);
 	hold_up_writes(3, 1200);
 	brake("liveness", true);
 	begin_term();
@@ -60,7 +59,7 @@ static void test_measure_outlasts_an_election_and_expires_during_a_pause(void **
 static void test_uncordon_ends_a_measure(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
+	start_with_minimum(NEW);
 	hold_up_writes(3, 1200);
 	hear("123", 10);
 	assert_true(MEMBER_HAS(3, "\"placeable\":false"));
@@ -71,7 +70,7 @@ static void test_uncordon_ends_a_measure(void **state)
 static void test_sampled_lag_of_a_released_redis_agent_is_not_evidence(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, REDIS);
+	start_with_minimum(REDIS);
 	hold_up_writes(3, 1000);
 	hold_up_writes(3, 2500);
 	EXPECT("1: b1 *b1 *b2 *b3");
@@ -83,7 +82,7 @@ static void test_sampled_lag_of_a_released_redis_agent_is_not_evidence(void **st
 static void test_one_report_of_a_long_lag_sets_no_follower_aside(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
+	start_with_minimum(NEW);
 	report_with(3, 5, 5, 5, ",'lag_ms':12000");
 	hear("123", 4);
 	assert_false(MEMBER_HAS(3, "set_aside"));
@@ -104,7 +103,7 @@ static void wait_for_link(int seconds)
 static void test_slow_link_loses_one_end(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_6, NEW);
+	start_with_minimum(NEW);
 	wait_for_link(6);
 	assert_true(HEALTH_HAS("wait 3.0 s for the link between b1 and b3"));
 	wait_for_link(10);
@@ -125,20 +124,10 @@ static void test_slow_link_loses_one_end(void **state)
 	assert_true(MEMBER_HAS(3, "\"floor\":2"));
 }
 
-static void test_mixed_cluster_sets_no_broker_aside(void **state)
-{
-	(void)state;
-	start_in_format(FSM_FORMAT_4, NEW);
-	hold_up_writes(3, 3500);
-	EXPECT("1: b1 *b1 *b2 *b3");
-	hear("12", 33);
-	assert_true(MEMBER_HAS(3, "\"dead\"") && !MEMBER_HAS(3, "liveness_reason"));
-}
-
 static void test_reason_is_shown_until_the_member_returns(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
+	start_with_minimum(NEW);
 	hear("12", 33);
 	assert_true(MEMBER_HAS(3, "the limit is 30") && shows(0, SVC_WHY_PARTITION, "the limit is 30"));
 	hear("123", 2);
@@ -148,7 +137,7 @@ static void test_reason_is_shown_until_the_member_returns(void **state)
 static void test_policy_sets_the_length_of_a_delay(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
+	start_with_minimum(NEW);
 	for (int i = 0; i < 4; i++)
 		restart(3, NEW);
 	hear("123", 38);
@@ -160,7 +149,7 @@ static void test_policy_sets_the_length_of_a_delay(void **state)
 static void test_needed_replica_that_is_set_aside_may_respond_late(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, EARLY);
+	start_with_minimum(EARLY);
 	report_with(2, 5, 5, 5, ",'in_sync':false");
 	hold_up_writes(3, 3500);
 	assert_true(MEMBER_HAS(3, "set_aside"));
@@ -174,19 +163,22 @@ static void test_needed_replica_that_is_set_aside_may_respond_late(void **state)
 static void test_repeated_refusal_is_one_decision(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_4, NEW);
+	start_with_minimum(NEW);
+	push("liveness", "--!veena 2\nreturn { rules = { { name = 'shun', decide = function(_, _, evidence)\n"
+	                 "  return evidence.slow and { avoid = { for_s = 60, reason = evidence.slow.for_s .. ' s' } }\n"
+	                 "end } } }");
 	hold_up_writes(3, 3500);
 	hold_up_writes(3, 4500);
 	const struct svc_request rq = request_of(SVC_DECISION_LIST, NULL, "");
 	svc_run(world.svc[0], &rq, on_done, &last);
-	assert_non_null(strstr(last.body, "every server must be upgraded first"));
+	assert_holds(&last, "avoided only when a move to it is aborted");
 	assert_null(strstr(strstr(last.body, "\"liveness\"") + 1, "\"liveness\""));
 }
 
 static void test_outdated_measure_is_refused(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
+	start_with_minimum(NEW);
 	hold_up_writes(3, 3500);
 	assert_int_equal(apply_command(CMD_MEMBER_WITHHOLD, &(struct cmd_member_withhold){ .id = S("b3") }),
 	                 FSM_STALE_VERSION);
@@ -204,7 +196,7 @@ static void set_aside_for_good(int broker)
 static void test_set_aside_followers_alone_do_not_depose_their_leader(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
+	start_with_minimum(NEW);
 	set_aside_for_good(2);
 	set_aside_for_good(3);
 	report_state(2, "leader_unreachable");
@@ -220,7 +212,7 @@ static void test_set_aside_followers_alone_do_not_depose_their_leader(void **sta
 static void test_only_the_leader_raises_the_alarm(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
+	start_with_minimum(NEW);
 	hold_up_writes(3, 3500);
 	hear("123", 10);
 	assert_true(HEALTH_HAS("b3 is set aside"));
@@ -231,7 +223,7 @@ static void test_only_the_leader_raises_the_alarm(void **state)
 static void test_slow_leader_hands_over_only_once_it_can_be_spared(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, NEW);
+	start_with_minimum(NEW);
 	report_with(3, 5, 5, 5, ",'in_sync':false");
 	hold_up_writes(1, 3500);
 	hear("123", 3);
@@ -246,7 +238,7 @@ static void test_slow_leader_hands_over_only_once_it_can_be_spared(void **state)
 static void test_floor_of_a_handover_is_checked_when_it_is_applied(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_5, EARLY);
+	start_with_minimum(EARLY);
 	brake("failover", true);
 	hold_up_writes(1, 3500);
 	brake("failover", false);
@@ -264,9 +256,8 @@ static void test_floor_of_a_handover_is_checked_when_it_is_applied(void **state)
 }
 
 /* b3 is out of sync, so b1 and b2 are the only in-sync replicas, and one would do. */
-static void start_with_two_in_sync(enum fsm_format format, const char *broker_fields)
+static void start_with_two_in_sync(const char *broker_fields)
 {
-	migrate_to(format);
 	start(broker_fields, "'min_in_sync':1");
 	report_with(3, 5, 5, 5, ",'in_sync':false");
 }
@@ -274,7 +265,7 @@ static void start_with_two_in_sync(enum fsm_format format, const char *broker_fi
 static void test_second_replica_leaves_only_for_long_waits(void **state)
 {
 	(void)state;
-	start_with_two_in_sync(FSM_FORMAT_6, SIX);
+	start_with_two_in_sync(SIX);
 	hold_up_writes(2, 1500);
 	hear("123", 1);
 	assert_true(MEMBER_HAS(2, "\"rule\":\"slow\",\"floor\":2"));
@@ -301,7 +292,7 @@ static void report_kept_out(const char *fields, int seconds)
 static void test_second_replica_rejoins_when_its_lag_ends(void **state)
 {
 	(void)state;
-	start_with_two_in_sync(FSM_FORMAT_6, SIX);
+	start_with_two_in_sync(SIX);
 	hold_up_writes(2, 3500);
 	report(2, 5, 5, 5);
 	report_kept_out(",'lag_ms':4000", 21);
@@ -326,7 +317,7 @@ static void test_second_replica_rejoins_when_its_lag_ends(void **state)
 static void test_slow_leader_hands_over_to_its_only_follower(void **state)
 {
 	(void)state;
-	start_with_two_in_sync(FSM_FORMAT_6, SIX);
+	start_with_two_in_sync(SIX);
 	hold_up_writes(1, 3500);
 	hear("123", 3);
 	EXPECT("2: b2 +b1 *b2 b3");
@@ -343,30 +334,24 @@ static void assert_second_replica_stays(void)
 static void test_released_leader_keeps_two_replicas(void **state)
 {
 	(void)state;
-	start_with_two_in_sync(FSM_FORMAT_6, NEW);
+	start_with_two_in_sync(NEW);
 	assert_second_replica_stays();
 }
 
-static void test_mixed_cluster_keeps_two_replicas(void **state)
+static void test_measure_of_a_rule_keeps_two_replicas(void **state)
 {
 	(void)state;
-	start_with_two_in_sync(FSM_FORMAT_5, SIX);
-	assert_second_replica_stays();
-}
-
-static void test_own_measure_of_a_released_policy_keeps_two_replicas(void **state)
-{
-	(void)state;
-	start_with_two_in_sync(FSM_FORMAT_6, SIX);
-	push("liveness", "--!veena 2\nreturn { review = function(_, _, evidence)\n"
-	                 "  return evidence.slow and { set_aside = { for_s = 60, reason = 'mine' } }\nend }");
+	start_with_two_in_sync(SIX);
+	push("liveness",
+	     "--!veena 2\nreturn { rules = { { name = 'mine', decide = function(_, _, evidence)\n"
+	     "  return evidence.slow and { set_aside = { for_s = 60, reason = 'mine' } } or nil\nend } } }");
 	assert_second_replica_stays();
 }
 
 static void test_min_in_sync_is_above_any_floor(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_6, SIX);
+	start_with_minimum(SIX);
 	report_with(3, 5, 5, 5, ",'in_sync':false");
 	assert_second_replica_stays();
 }
@@ -382,7 +367,7 @@ static int report_own_write(int broker)
 static void test_health_names_a_slow_disk_under_an_unreplicated_topic(void **state)
 {
 	(void)state;
-	start_in_format(FSM_FORMAT_6, SIX);
+	start_with_minimum(SIX);
 	create("single", 1);
 	assert_int_equal(
 	    apply_command(CMD_PARTITION_PLACE, &(struct cmd_partition_place){ S("single"), 0, S("b2"), S(ID1) }), 0);
@@ -408,7 +393,6 @@ int main(void)
 		TEST(test_sampled_lag_of_a_released_redis_agent_is_not_evidence),
 		TEST(test_one_report_of_a_long_lag_sets_no_follower_aside),
 		TEST(test_slow_link_loses_one_end),
-		TEST(test_mixed_cluster_sets_no_broker_aside),
 		TEST(test_reason_is_shown_until_the_member_returns),
 		TEST(test_policy_sets_the_length_of_a_delay),
 		TEST(test_needed_replica_that_is_set_aside_may_respond_late),
@@ -422,8 +406,7 @@ int main(void)
 		TEST(test_second_replica_rejoins_when_its_lag_ends),
 		TEST(test_slow_leader_hands_over_to_its_only_follower),
 		TEST(test_released_leader_keeps_two_replicas),
-		TEST(test_mixed_cluster_keeps_two_replicas),
-		TEST(test_own_measure_of_a_released_policy_keeps_two_replicas),
+		TEST(test_measure_of_a_rule_keeps_two_replicas),
 		TEST(test_min_in_sync_is_above_any_floor),
 		TEST(test_health_names_a_slow_disk_under_an_unreplicated_topic),
 	};

@@ -295,6 +295,7 @@ static void test_plans_do_not_wait_for_what_cannot_be_placed(void **state)
 #define PLAN_WITH(goals)                                                                                               \
 	"return { plan = function(cluster)\n"                                                                          \
 	"  local p = #cluster:moves()\n"                                                                               \
+	"  cluster:outcome{ only_evens_counts = (" goals ")[p + 1] == 'replicas' }\n"                                  \
 	"  return { p < cluster:setting('max_moves') and\n"                                                            \
 	"    { topic = 't', partition = p, to = 'b1', goal = (" goals ")[p + 1] } or nil }\n"                          \
 	"end }"
@@ -380,6 +381,21 @@ static void test_a_plan_that_waited_for_a_sweep_does_not_yield_to_creates(void *
 
 /* ---- who is dead ---- */
 
+static bool proposes(enum command_type type)
+{
+	const struct slab *entry = world.proposals[0].entry;
+	struct entry_view view;
+	struct entry_command c;
+	const uint8_t *at = NULL;
+
+	assert_int_equal(entry_decode(entry->data, entry->len, &view, NULL), 0);
+	while (entry_next(&view, &at, &c)) {
+		if (c.type == type)
+			return true;
+	}
+	return false;
+}
+
 /* narad 46, 47, 81: a member is called dead after this leader has heard nothing of it for the whole time, whatever its
  * stamp says; the mark names the heartbeat it was judged by, so that one that is committed first keeps it alive. */
 static void test_dead_mark_names_its_heartbeat(void **state)
@@ -398,7 +414,7 @@ static void test_dead_mark_names_its_heartbeat(void **state)
 			pass();
 		}
 		assert_int_equal(world.proposal_count, 1);
-		assert_int_equal(world.proposals[0].max_type, CMD_MEMBER_DEAD_IF);
+		assert_true(proposes(CMD_MEMBER_DEAD_IF));
 		if (round == 0)
 			assert_int_equal(apply_command(CMD_MEMBER_HEARTBEAT, &beat), 0);
 		commit_one();
@@ -514,6 +530,7 @@ static void test_paused_kinds_wait(void **state)
 	add_broker("b2");
 	assert_int_equal(apply_command(CMD_MEMBER_DRAINING, &leaves), 0);
 	begin_term();
+	assert_int_equal(run(2000), 2); /* These only record why the drain waits. */
 	assert_int_equal(run(60000), 0);
 	assert_true(is_alive("b1"));
 	brake("liveness", false);

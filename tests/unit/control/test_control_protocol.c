@@ -114,7 +114,8 @@ static void test_stalled_replica_leaves_with_byte_offsets(void **state)
 {
 	(void)state;
 	begin("'features':['byte_offsets']", NULL);
-	hear("123", 40); /* Absent reports evict nothing. */
+	brake("liveness", true); /* It would set the slow replica aside first. */
+	hear("123", 40);         /* Absent reports evict nothing. */
 	for (int s = 1; s <= 17; s++) {
 		EXPECT("1: b1 *b1 *b2 *b3");
 		report(2, s * 300000, (s + 1) * 300000, 100);
@@ -564,14 +565,6 @@ static void test_wiped_server_without_a_broker_session(void **state)
 	EXPECT("1: none b1 *b2 *b3");
 }
 
-static void test_registration_during_an_upgrade(void **state)
-{
-	(void)state;
-	world_hold_back(CMD_MIGRATE - 1);
-	assert_int_equal(call(1, SVC_MEMBER_REGISTER, "{'id':'b1','addr':'h:1'," MODERN "}"), 412);
-	assert_int_equal(call(1, SVC_MEMBER_REGISTER, "{'id':'b1','addr':'h:1'}"), 201);
-}
-
 static void test_brokers_register_on_a_low_disk(void **state)
 {
 	(void)state;
@@ -707,7 +700,6 @@ int main(void)
 		TEST(test_longer_unstamped_log_wins_after_replicas_went_to_one),
 		TEST(test_resign),
 		TEST(test_wiped_server_without_a_broker_session),
-		TEST(test_registration_during_an_upgrade),
 		TEST(test_brokers_register_on_a_low_disk),
 		TEST(test_broker_beside_a_server),
 		TEST(test_large_member_changes_in_steps),

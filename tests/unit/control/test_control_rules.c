@@ -247,21 +247,6 @@ static void test_rules_about_the_request_alone_do_not_serialize(void **state)
 	settle();
 }
 
-static void test_api_2_and_parameters_wait_for_the_upgrade(void **state)
-{
-	(void)state;
-	world_hold_back(CMD_CONTROL_PAUSE);
-	expect(SVC_POLICY_PUT, "drain", "{\"source\":\"return { finished = function() end }\"}", 200, "");
-	expect(SVC_POLICY_PUT, "drain", "{\"source\":\"--!veena 2\\nreturn { finished = function() end }\"}", 412,
-	       "held_back");
-	expect(SVC_POLICY_PUT, "drain",
-	       "{\"source\":\"return { finished = function() end }\",\"lib\":{\"m\":\"--!veena 2\"}}", 412,
-	       "held_back");
-	expect(SVC_SETTINGS_SET, NULL, "{\"max_moves\":1,\"replica_stall_s\":5}", 412, "held_back");
-	expect(SVC_SETTINGS_SET, NULL, "{\"max_moves\":1}", 200, "\"max_moves\":1");
-	expect(SVC_POLICY_SET, "schema", "{\"params\":{\"widening\":true}}", 412, "held_back");
-}
-
 #define LIMIT(params)                                                                                                  \
 	"{\"source\":\"return { params = { " params " }, check_params = function(p) return p.most > 0, 'too low' end," \
 	"admit = function(c, r) return r.after.partitions <= (c.params.most or 9) end }\"}"
@@ -304,7 +289,6 @@ int main(void)
 		RULE_TEST(test_admission_fails_closed_for_that_request_only),
 		RULE_TEST(test_quota_holds_under_parallel_creates),
 		RULE_TEST(test_rules_about_the_request_alone_do_not_serialize),
-		RULE_TEST(test_api_2_and_parameters_wait_for_the_upgrade),
 		RULE_TEST(test_parameters_are_validated_and_versioned),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,9 +12,9 @@
 #include "base/cpu_time.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "control/sandbox/bytecode_cache.h"
-#include "control/sandbox/heap.h"
-#include "control/sandbox/sandbox.h"
+#include "sandbox/bytecode_cache.h"
+#include "sandbox/heap.h"
+#include "sandbox/sandbox.h"
 #include "tests/support/sandbox_script.h"
 
 static const struct sandbox_budget small_budget = { .instructions = 200000, .memory = 4u << 20, .cpu_ms = 500 };
@@ -80,12 +80,12 @@ static void test_allowed_functions_work(void **state)
 {
 	(void)state;
 	gives_value("return ('ab'):rep(3, '-')", "ab-ab-ab");
-	gives_value("return string.format('%05.1f|%s|%q|%d|%%', 3.14159, {}, 'a', 7)", "003.1|table|\"a\"|7|%");
+	gives_value("return string.format('%05.1f|%s|%q|%d|%%', 3.14159, nil, 'a', 7)", "003.1|nil|\"a\"|7|%");
 	gives_value("return tostring(string.find('hello world', 'o w'))", "5");
-	gives_value("return tostring(string.find('a.b', '.', 1))", "2");
-	gives_value("return tostring(string.match('orders-eu', 'orders-*'))", "true");
-	gives_value("return tostring(string.match('orders', '*x*'))", "false");
-	gives_value("return tostring(string.match('aab', 'a?b'))", "true");
+	gives_value("return tostring(string.find('a.b', '.', 1, true))", "2");
+	gives_value("return tostring(veena.glob('orders-eu', 'orders-*'))", "true");
+	gives_value("return tostring(veena.glob('orders', '*x*'))", "false");
+	gives_value("return tostring(veena.glob('aab', 'a?b'))", "true");
 	gives_value("local t = {3, 1, 2}; table.sort(t); return table.concat(t, ',')", "1,2,3");
 	gives_value("local t = {1, 2, 3}; table.insert(t, 2, 9); table.remove(t, 1); return table.concat(t, ',')",
 	            "9,2,3");
@@ -112,37 +112,44 @@ static void test_pairs_has_an_order(void **state)
 	            "until not k "
 	            "return table.concat(o, ' ')",
 	            "3 a b nil");
-	gives_fault("for k in pairs({[{}] = 1}) do end", SANDBOX_FAULT_LOAD, "cannot order");
+	gives_fault("for k in pairs({[print] = 1}) do end", SANDBOX_FAULT_LOAD, "function keys");
 }
 
 /* F41: nothing outside the list is there, by any road. */
 static void test_f41_nothing_else_is_reachable(void **state)
 {
 	(void)state;
-	static const char *const names[] = { "os",     "io",       "debug",        "load", "loadstring",     "dofile",
-		                             "rawset", "rawget",   "setmetatable", "_G",   "coroutine",      "xpcall",
-		                             "print",  "package",  "getmetatable", "utf8", "collectgarbage", "loadfile",
-		                             "warn",   "rawequal", "rawlen" };
-	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+	static const char *const calls[] = {
+		"os.execute",
+		"os.exit",
+		"os.getenv",
+		"os.remove",
+		"os.rename",
+		"os.tmpname",
+		"io.open",
+		"debug.sethook",
+		"load",
+		"loadfile",
+		"dofile",
+		"warn",
+		"string.dump",
+		"('').dump",
+		"_G.load",
+		"_ENV.os.execute",
+		"collectgarbage",
+		"coroutine.wrap",
+		"package.loadlib",
+		"require('io').open",
+		"rawget(_G, 'load')",
+		"getmetatable('').__index.dump",
+	};
+	for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
 		char source[64];
-		snprintf(source, sizeof(source), "return %s", names[i]);
-		gives_fault(source, SANDBOX_FAULT_LOAD, "undefined global");
+		snprintf(source, sizeof(source), "return %s('')", calls[i]);
+		gives_fault(source, SANDBOX_FAULT_LOAD, "is not available in");
 	}
-	static const char *const members[] = { "string.dump",   "string.gsub", "string.gmatch", "string.pack",
-		                               "string.unpack", "math.random", "table.move",    "math.randomseed",
-		                               "table.pack",    "('').gsub",   "('').dump",     "('').reverse",
-		                               "_ENV.os",       "_ENV._ENV" };
-	for (size_t i = 0; i < ARRAY_LEN(members); i++) {
-		char source[160];
-		snprintf(source, sizeof(source), "return tostring(select(2, pcall(function() return %s end)))",
-		         members[i]);
-		char out[256];
-		struct sandbox_fault fault;
-		assert_int_equal(run(source, out, sizeof(out), &fault), 0);
-		assert_true(strcmp(out, "nil") == 0 || strstr(out, "undefined global"));
-	}
-	gives_fault("x = 1", SANDBOX_FAULT_LOAD, "local x");
-	gives_fault("return require 'os'", SANDBOX_FAULT_LOAD, "no module 'os'");
+	gives_value("return tostring(loadstring or rawget(io, 'open') or rawget(debug, 'sethook'))", "nil");
+	gives_fault("return require 'lfs'", SANDBOX_FAULT_LOAD, "no module 'lfs'");
 	gives_fault("\x1bLua", SANDBOX_FAULT_LOAD, "binary");
 }
 
@@ -163,7 +170,7 @@ static void test_f39_f40_budget_ends_every_run(void **state)
 		"while true do pcall(function() while true do end end) end",
 		"local function f() return pcall(f) end while true do f() end",
 		"local s = ('a'):rep(60000) while true do string.find(s, 'aaab') end",
-		"local s = ('a'):rep(60000) return string.match(s, '*' .. ('a'):rep(30000) .. 'b')",
+		"local s = ('a'):rep(60000) return veena.glob(s, '*' .. ('a'):rep(30000) .. 'b')",
 		"local t = {} for i = 1, 1e9 do t[i % 1000] = i pcall(table.sort, t, function() return true end) end",
 		"local t = {} for i = 1, 9000 do t[i] = -i end while true do table.sort(t) end",
 		"local t = {} for i = 1, 9000 do t[i] = -i end table.sort(t, function(a, b) while true do end end)",
@@ -204,16 +211,17 @@ static void test_byte_order_mark_and_carriage_returns_are_passed_over(void **sta
 static void test_f39_absurd_sizes_are_refused(void **state)
 {
 	(void)state;
-	gives_fault("return ('x'):rep(1e9)", SANDBOX_FAULT_LOAD, "too long");
-	gives_fault("return ('x'):rep(math.maxinteger, 'yy')", SANDBOX_FAULT_LOAD, "too long");
+	gives_fault("return ('x'):rep(1e9)", SANDBOX_FAULT_LOAD, "too large");
+	gives_fault("return ('x'):rep(math.maxinteger, 'yy')", SANDBOX_FAULT_LOAD, "too large");
 	gives_fault("return string.format('%99999d', 1)", SANDBOX_FAULT_LOAD, "invalid conversion");
-	gives_fault("local s = ('x'):rep(60000) s = s .. s return s:upper()", SANDBOX_FAULT_LOAD, "too long");
-	gives_fault("local s = ('x'):rep(60000) return table.concat({s, s})", SANDBOX_FAULT_LOAD, "too long");
+	gives_fault("local s = ('x'):rep(60000) return s:gsub('.', s)", SANDBOX_FAULT_BUDGET, "budget");
+	gives_fault("local s = ('x'):rep(1 << 20) return table.concat({s, s, s, s})", SANDBOX_FAULT_BUDGET, "budget");
 	gives_fault("return table.unpack({}, 1, 1e7)", SANDBOX_FAULT_LOAD, "too many");
 	gives_fault("return table.unpack({}, math.mininteger, math.maxinteger)", SANDBOX_FAULT_LOAD, "too many");
 	gives_fault("return table.concat({}, '', 1, math.maxinteger)", SANDBOX_FAULT_LOAD, "nil");
-	gives_fault("local t = {5, 3, 1, 4, 2, 9, 8} table.sort(t, function() return true end)", SANDBOX_FAULT_LOAD,
-	            "");
+	gives_value("local t = {5, 3, 1, 4, 2, 9, 8} table.sort(t, function() return true end) table.sort(t) "
+	            "return table.concat(t)",
+	            "1234589");
 }
 
 /* F42: deep recursion in Lua and through protected calls ends in an error, not in the C stack. */

@@ -15,7 +15,8 @@ static void test_failed_leader_hands_over_to_a_working_replica(void **state)
 	run(200);
 	EXPECT("2: b3 +b1 +b2 *b3");
 	assert_true(ROUTE_HAS("\"alive\":true") && HEALTH_HAS("\"offline\":0"));
-	assert_true(MEMBER_HAS(1, "\"placeable\":false") && MEMBER_HAS(1, "\"failures\":1,\"delayed\":true"));
+	assert_true(MEMBER_HAS(1, "\"placeable\":false") && MEMBER_HAS(1, "\"failures\":1,"));
+	assert_true(MEMBER_HAS(1, "\"delayed\":true"));
 }
 
 static void test_last_complete_replica_keeps_its_status(void **state)
@@ -408,7 +409,6 @@ static void test_crash_loop_is_delayed_for_longer_each_time(void **state)
 	(void)state;
 	char proof[200];
 	world.stamps_follow_clock = true;
-	migrate_to(FSM_FORMAT_6); /* Older formats do not keep the reason of a failure. */
 	begin(OLD, NULL);
 	report(1, 0, 0, 0);
 	hear("123", 5);
@@ -490,8 +490,6 @@ static bool has_former(void)
 
 static void remove_b3(const char *features)
 {
-	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
-	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
 	begin(features, NULL);
 	report(1, 0, 0, 0);
 	hear("12", 40);
@@ -545,9 +543,6 @@ static void test_an_older_leader_releases_with_any_report(void **state)
 
 static void begin_in_format_5(const char *features)
 {
-	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
-	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
-	assert_int_equal(apply_command(CMD_MIGRATE_5, &(struct cmd_migrate){ 1024 }), 0);
 	begin(features, NULL);
 	report(1, 0, 0, 0);
 }

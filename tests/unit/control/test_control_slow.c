@@ -5,7 +5,6 @@
 static void start_current(const char *broker_fields)
 {
 	start(broker_fields, "'min_in_sync':2");
-	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
 }
 
 /* Another server leads, and this one applies the heartbeats of these brokers. */
@@ -186,6 +185,7 @@ static void test_health_names_the_broker_that_holds_up_writes(void **state)
 {
 	(void)state;
 	start_current(NEW);
+	brake("liveness", true); /* It would set the broker aside. */
 	report_lag("2", 900, 5);
 	report_lag("3", 1200, 1);
 	assert_false(HEALTH_HAS("replica_stalled"));
@@ -250,8 +250,6 @@ static void test_isolated_partition_after_many_others(void **state)
 /* b1 owns t/0, which has no other replica. */
 static void start_unreplicated(const char *broker_fields)
 {
-	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
-	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
 	begin_term();
 	restart(1, broker_fields);
 	create("t", 1);
@@ -464,8 +462,6 @@ static void test_target_is_avoided_if_its_source_serves_a_third_broker(void **st
 
 static void start_replacing_stalled(const char *broker_fields)
 {
-	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
-	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
 	begin_term();
 	for (int b = 1; b <= 3; b++)
 		restart(b, broker_fields);

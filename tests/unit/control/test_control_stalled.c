@@ -22,7 +22,6 @@ static void set_limit(void)
 /* b1 leads, b2 has left the in-sync set, and b3 has no replica. */
 static void start_with_lagging_follower(void)
 {
-	migrate_to(FSM_FORMAT_6);
 	start(NEW, "'replicas':2,'min_in_sync':1");
 	assert_int_equal(call(0, SVC_REPLICAS_SET, "{'topic_id':'" ID1 "','remove':'b3'}"), 200);
 	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'max_moves':1}"), 200);

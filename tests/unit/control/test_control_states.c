@@ -3,6 +3,7 @@
 #include "tests/support/serving_world.h"
 
 #include "base/rand.h"
+#include "service/reads.h"
 
 #define STEPS 600
 #define CONDITION_MAX 400
@@ -67,7 +68,6 @@ static void test_lost_records_are_a_state(void **state)
 {
 	(void)state;
 	start(NEW, NULL);
-	migrate_to(FSM_FORMAT_6);
 	assert_string_equal(check_views(), "online placed");
 	lose_records(true);
 	assert_string_equal(check_views(), "records_lost records_lost");
@@ -132,13 +132,35 @@ static void test_slow_writes_name_no_topic(void **state)
 	assert_true(shows(0, SVC_TOPIC_ASSIGNMENT, "\"cause\":\"its leader waits 6.0 s for b2\""));
 }
 
+/* The causes of this many partitions need more than one block of the response's arena. */
+static void test_topic_list_counts_every_slow_partition(void **state)
+{
+	struct svc_request rq = request_of(SVC_TOPIC_LIST, NULL, NULL);
+	struct svc_answer a = { 0 };
+
+	(void)state;
+	start(OLD, NULL);
+	for (int i = 0; i < 3; i++) {
+		report(2, 0, 5, 0);
+		hear("123", 3);
+	}
+	create_replicated("large", 1000);
+	rq.detail = true;
+	svc_read_answer(world.svc[0], &rq, &a);
+	assert_int_equal(a.status, 200);
+	const struct str body = { (const char *)a.body.data, a.body.len };
+
+	assert_true(str_contains(body, "\"state\":\"degraded\",\"level\":\"warning\"},\"partitions\":1000}"));
+	assert_false(str_contains(body, "online"));
+	buf_fini(&a.body);
+}
+
 static void test_list_has_another_etag_when_a_state_changes(void **state)
 {
 	char healthy[sizeof(last.etag)];
 
 	(void)state;
 	start(NEW, NULL);
-	migrate_to(FSM_FORMAT_6);
 	assert_true(shows(0, SVC_ASSIGNMENT_LIST, "online"));
 	snprintf(healthy, sizeof(healthy), "%s", last.etag);
 	lose_records(true);
@@ -194,7 +216,6 @@ static void test_views_agree_after_random_events(void **state)
 	(void)state;
 	rand_seed(&r, 1);
 	start(NEW, "'min_in_sync':2");
-	migrate_to(FSM_FORMAT_6);
 	for (int step = 0; step < STEPS; step++) {
 		act(&r, runs);
 		const char *found = check_views();
@@ -217,6 +238,7 @@ int main(void)
 		TEST(test_cause_and_next_step_name_the_same_broker),
 		TEST(test_dead_follower_precedes_a_move_when_writes_have_stopped),
 		TEST(test_slow_writes_name_no_topic),
+		TEST(test_topic_list_counts_every_slow_partition),
 		TEST(test_list_has_another_etag_when_a_state_changes),
 		TEST(test_views_agree_after_random_events),
 	};

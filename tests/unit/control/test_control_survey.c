@@ -6,6 +6,7 @@
 
 enum { MEMBERS = 6, TOPICS = 5, PARTITIONS = 8 };
 
+static const struct fsm_members no_agents;
 static const char *const ids[MEMBERS] = { "a", "b", "c", "d", "e", "f" };
 static struct survey_member members[MEMBERS];
 static struct survey_cache cache;
@@ -24,11 +25,14 @@ static void assert_same_sample(const struct survey_sample *a, const struct surve
 /* Returns the number of partitions that the survey with the cache has read. */
 static uint64_t compare_surveys(void)
 {
-	const struct survey_query q = { S("bytes"), S("pool"), true, true, true, members, MEMBERS, 3, 1 };
+	const struct survey_query q = { S("bytes"), S("pool"), true, true, true, 2, 1.5, members, MEMBERS, 3, 1 };
 	struct arena arena = { 0 };
-	struct cluster_view v = {
-		.txn = look(), .reports = reports, .reports_ms = (int64_t)now, .scratch = &arena, .index = world.index
-	};
+	struct cluster_view v = { .txn = look(),
+		                  .members = &no_agents,
+		                  .reports = reports,
+		                  .reports_ms = (int64_t)now,
+		                  .scratch = &arena,
+		                  .index = world.index };
 	struct survey_result fresh, cached;
 	assert_int_equal(survey_run(&v, &q, &fresh), 0);
 	v.surveys = &cache;
@@ -124,9 +128,10 @@ static void report_all(double bytes)
 /* Returns the partitions that it read. Also checks that the slices of a member's topics add up to its partitions. */
 static uint64_t survey_many(double *load_of_a)
 {
-	const struct survey_query q = { S("bytes"), S(""), false, false, false, members, MEMBERS, 3, 1 };
+	const struct survey_query q = { S("bytes"), S(""), false, false, false, 2, 1.5, members, MEMBERS, 3, 1 };
 	struct arena arena = { 0 };
 	const struct cluster_view v = { .txn = look(),
+		                        .members = &no_agents,
 		                        .index = world.index,
 		                        .reports = reports,
 		                        .reports_ms = (int64_t)now,

@@ -98,6 +98,8 @@ static void test_wrong_settings_are_refused_by_name(void **state)
 		{ GOOD "--remote-ports 443,0", NULL, { "--remote-ports", "\"0\"", "1 to 65535" } },
 		{ GOOD "--http-request-ms 10", NULL, { "--http-request-ms", "10", "100 to 600000" } },
 		{ GOOD "--http-connections 0", NULL, { "--http-connections", "8 to 1000000" } },
+		{ GOOD "--max-entry-type 38", NULL, { "--max-entry-type 38", "stop all servers" } },
+		{ GOOD "--max-entry-type 168", NULL, { "rolling upgrade to 0.8.0", "use 169" } },
 		{ GOOD "--max-entry-type 1000", NULL, { "--max-entry-type", "1000" } },
 		/* TLS: whole sets, of files that can be read */
 		{ GOOD "--bootstrap --tls-cert f", NULL, { "--tls-key", "missing", "--tls-cert" } },
@@ -309,15 +311,32 @@ static void test_admin_password_has_bounds(void **state)
 	}
 }
 
-/* An open address needs a password or consent, not both. */
-static void test_auth_opens_the_http_address(void **state)
+#define OPEN_HTTP "--id n1 --data d --bootstrap --http 0.0.0.0:7942 --advertise-http 10.0.0.1:7942"
+
+static void test_logins_on_a_network_need_tls_or_consent(void **state)
 {
+	static const struct {
+		const char *flags, *env, *refusal;
+	} cases[] = {
+		{ OPEN_HTTP, NULL, "VEENA_ALLOW_PLAIN_LOGINS=1" },
+		{ OPEN_HTTP, "VEENA_ALLOW_PLAIN_LOGINS=0", "--tls-cert" },
+		{ OPEN_HTTP, "VEENA_ALLOW_PLAIN_LOGINS=", "--tls-cert" },
+		{ OPEN_HTTP, "VEENA_ALLOW_PLAIN_LOGINS=maybe", "must be 1 or 0" },
+		{ OPEN_HTTP, "VEENA_ALLOW_PLAIN_LOGINS=1", NULL },
+		{ OPEN_HTTP " --allow-insecure", NULL, NULL },
+		/* The variable allows nothing else. */
+		{ OPEN_HTTP " --auth off", "VEENA_ALLOW_PLAIN_LOGINS=1", "--allow-insecure" },
+		{ GOOD FAR, "VEENA_ALLOW_PLAIN_LOGINS=1", "--cluster-tls-cert" },
+	};
 	(void)state;
-	struct config c;
-	struct err e;
-	assert_int_equal(
-	    load(&c, "--id n1 --data d --bootstrap --http 0.0.0.0:7942 --advertise-http 10.0.0.1:7942", NULL, &e), 0);
-	config_fini(&c);
+	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+		struct config c;
+		struct err e = { 0 };
+		assert_int_equal(load(&c, cases[i].flags, cases[i].env, &e), cases[i].refusal ? ERR_INVALID : 0);
+		if (cases[i].refusal)
+			assert_non_null(strstr(e.msg, cases[i].refusal));
+		config_fini(&c);
+	}
 }
 
 /* The quickest start needs nothing, and is a cluster of one on loopback. */
@@ -438,6 +457,7 @@ static void test_bad_files_are_refused(void **state)
 		{ "return { tls_keys = 'f' }", "tls_keys" },
 		{ "return {\r\n  id = 'n1'\r\n  data = 'd' }", ":3:3: invalid configuration: '}' expected" },
 		{ "\xef\xbb\xbfreturn { auth=off }", ":1:15: invalid configuration: 'off' is not defined" },
+		{ "return { log_level = debug }", ":1:22: invalid configuration: 'debug' is not defined" },
 		{ "return { id = 'é', http = 127.0.0.1 }", ":1:27: invalid configuration: malformed number" },
 		{ "return {\n id = 'n1,\n}", ":2:7: invalid configuration: unfinished string" },
 		{ "-- id\nid = 'n1'", ":2:1: invalid configuration: 'id' is set outside" },
@@ -528,7 +548,7 @@ int main(void)
 		cmocka_unit_test(test_loopback_is_not_announced_to_far_peers),
 		cmocka_unit_test(test_secret_has_bounds),
 		cmocka_unit_test(test_admin_password_has_bounds),
-		cmocka_unit_test(test_auth_opens_the_http_address),
+		cmocka_unit_test(test_logins_on_a_network_need_tls_or_consent),
 		cmocka_unit_test(test_dev_needs_nothing),
 		cmocka_unit_test(test_entry_types_of_every_release_stay_enabled),
 		cmocka_unit_test(test_later_layers_win),

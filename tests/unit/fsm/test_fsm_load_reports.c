@@ -20,6 +20,7 @@ static int setup(void **state)
 {
 	(void)state;
 	reports = fsm_reports_new(FSM_REPORTS_BYTES);
+	fsm_reports_set_average_s(reports, 300);
 	now_s = 1700000000;
 	owner = "a";
 	return 0;
@@ -56,9 +57,20 @@ static void noise_is_smoothed_and_a_step_is_followed(void **state)
 	for (int i = 0; i < 2000; i++) {
 		const double rate = i < 1000 ? 1000 : 2000;
 		const double mean = report(partition, "rate", rate * (0.83 + (double)rand_below(&dice, 341) / 1000));
-		const double allowed = i % 1000 >= 40 ? 0.05 : i % 1000 >= 2 ? 0.2 : 1;
+		const double allowed = i % 1000 >= 40 ? 0.1 : i % 1000 >= 15 ? 0.2 : 1;
 		assert_true(fabs(mean / rate - 1) < allowed);
 	}
+}
+
+static void no_burst_or_pause_restarts_the_mean(void **state)
+{
+	(void)state;
+	for (int i = 0; i < 50; i++)
+		report(partition, "rate", 1000);
+	for (int i = 1; i <= 5; i++)
+		assert_true(fabs(report(partition, "rate", 0) - 1000 * pow(0.9, i)) < 0.001);
+	fsm_reports_set_average_s(reports, 0); /* A policy without the engine names no period. */
+	assert_true(fabs(report(partition, "rate", 0) - 1000 * pow(0.9, 5) * 39 / 40) < 0.001);
 }
 
 static void a_warm_up_does_not_count_but_a_lasting_load_does(void **state)
@@ -70,7 +82,7 @@ static void a_warm_up_does_not_count_but_a_lasting_load_does(void **state)
 		assert_int_equal(report(partition, "rate", 900), 100);
 	for (int i = 0; i < 2; i++)
 		assert_true(report(partition, "rate", 900) > 100);
-	assert_int_equal(report(partition, "rate", 900), 900);
+	assert_int_equal(report(partition, "rate", 900), 700);
 }
 
 static void a_restart_on_the_same_owner_begins_a_warm_up(void **state)
@@ -120,6 +132,7 @@ static void a_warm_up_does_not_hide_a_size(void **state)
 static void bursts_are_averaged(void **state)
 {
 	(void)state;
+	fsm_reports_set_average_s(reports, 1200);
 	for (int i = 0; i < 300; i++) {
 		const double mean = report(partition, "rate", i % 5 == 0 ? 5000 : 0);
 		if (i > 150)
@@ -221,6 +234,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(noise_is_smoothed_and_a_step_is_followed, setup, teardown),
+		cmocka_unit_test_setup_teardown(no_burst_or_pause_restarts_the_mean, setup, teardown),
 		cmocka_unit_test_setup_teardown(an_aborted_copy_counts_until_reports_are_current, setup, teardown),
 		cmocka_unit_test_setup_teardown(earlier_growth_does_not_pass_for_a_copy, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_warm_up_does_not_count_but_a_lasting_load_does, setup, teardown),

@@ -1,5 +1,5 @@
 /* The proof that one log supersedes another, in a hold that began before format 5. */
-#include "fsm/recovery/legacy.h"
+#include "fsm/retired/holds.h"
 #include "tests/support/fsm_harness.h"
 
 #define RECORDS_MAX 40

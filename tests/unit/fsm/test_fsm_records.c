@@ -760,7 +760,7 @@ static void test_a_rollback_freezes_assignments_until_it_is_dismissed(void **sta
 	create_fleet(r, 2);
 	assert_int_equal(do_create(r, "u", ID, 1), 0);
 	assert_int_equal(
-	    rig_do(r, CMD_MEMBER_SEEN, &(struct cmd_member_seen){ .member = S("b9"), .index = r->index + 9 }), 0);
+	    rig_do(r, CMD_MEMBER_SEEN, &(struct cmd_member_seen){ .member = S("b2"), .index = r->index + 9 }), 0);
 	const struct cmd_leader_change elect = { S("t"), S(ID), 0, 1, .leader = S("b2") };
 	assert_int_equal(rig_do(r, CMD_LEADER_CHANGE, &elect), FSM_ROLLBACK_HOLD);
 	assert_int_equal(do_place(r, "u", ID, 0, "b1"), FSM_ROLLBACK_HOLD);
@@ -786,7 +786,7 @@ static void test_a_rollback_suspends_steps(void **state)
 	assert_int_equal(arrive(r, "b1", (struct arrival){ .in_steps = true }), 0);
 	const uint64_t before = version(r);
 	assert_int_equal(
-	    rig_do(r, CMD_MEMBER_SEEN, &(struct cmd_member_seen){ .member = S("b9"), .index = r->index + 9 }), 0);
+	    rig_do(r, CMD_MEMBER_SEEN, &(struct cmd_member_seen){ .member = S("b2"), .index = r->index + 9 }), 0);
 	assert_int_equal(rig_do(r, CMD_MEMBER_STEP, &(struct cmd_member_step){ S("b1"), 9 }), 0);
 	stop(r, "b1");
 	stop(r, "b2");

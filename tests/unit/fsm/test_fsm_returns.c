@@ -189,6 +189,30 @@ static void fail_other_shard(struct rig *r, uint32_t partition, const char *id)
 	send_status(r, id, (struct record_list){ &s, 1 });
 }
 
+/* Since format 9, apply does not guess at the cause. */
+static int setup_format_8(void **state)
+{
+	const int rc = rig_setup(state);
+	restart_in_release(*state, FSM_FORMAT_8);
+	return rc;
+}
+
+static void test_a_verdict_shows_a_shared_outage(void **state)
+{
+	struct rig *r = begin(state);
+	fail_other_shard(r, 1, "w2");
+	fail_other_shard(r, 2, "w3");
+	fail_over(r, "w1", "w2");
+	run_for(r, "w2", 15);
+	struct cmd_shard_verdict c = { S("jobs"), 0, .failures = 2, .verdict.blame = BLAME_OUTAGE };
+	assert_int_equal(rig_do(r, CMD_SHARD_VERDICT, &c), 0); /* It is about another failure. */
+	assert_true(former_is(r, ""));
+	c.failures = 1;
+	assert_int_equal(rig_do(r, CMD_SHARD_VERDICT, &c), 0);
+	r->time_ms += 15 * SECOND_MS;
+	assert_true(former_is(r, "w1"));
+}
+
 static void test_two_shards_that_fail_elsewhere_show_a_shared_outage(void **state)
 {
 	struct rig *r = begin(state);
@@ -243,8 +267,11 @@ int main(void)
 		CASE(test_a_shard_stays_where_it_is_moved_after_an_outage),
 		CASE(test_a_move_of_a_failing_shard_is_like_its_failure),
 		CASE(test_a_move_in_the_midst_of_an_outage_keeps_the_first_worker),
-		CASE(test_two_shards_that_fail_elsewhere_show_a_shared_outage),
-		CASE(test_one_shard_that_fails_elsewhere_shows_nothing),
+		cmocka_unit_test_setup_teardown(test_two_shards_that_fail_elsewhere_show_a_shared_outage,
+		                                setup_format_8, rig_teardown),
+		cmocka_unit_test_setup_teardown(test_one_shard_that_fails_elsewhere_shows_nothing, setup_format_8,
+		                                rig_teardown),
+		CASE(test_a_verdict_shows_a_shared_outage),
 		CASE(test_rows_without_the_new_fields_keep_the_layout_of_format_6),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -137,9 +137,26 @@ static void test_a_worker_is_forgotten_once_it_is_silent_and_has_no_lease(void *
 	assert_int_equal(rows(r, STORE_X_MEMBER), 1);
 }
 
-static void test_a_new_topic_waits_for_the_leases_of_the_deleted_one(void **state)
+static void test_a_new_topic_waits_for_the_releases_of_the_deleted_one(void **state)
 {
 	struct rig *r = *state;
+	const uint64_t token = begin(r);
+	assert_int_equal(do_place(r, "jobs", ID, 1, "w2"), 0);
+	assert_int_equal(do_delete(r, "jobs", ID), 0);
+	create_stateless(r);
+	send_report(r, "w2", (struct cmd_worker_report){ .gone = true });
+	end_fences(r, r->index);
+	release(r, "w1", token + 1);
+	assert_int_equal(do_place(r, "jobs", ID, 0, "w1"), FSM_LEASE_ACTIVE);
+	release(r, "w1", token);
+	assert_int_equal(do_place(r, "jobs", ID, 0, "w1"), 0);
+	assert_true(token_of(r) > token);
+}
+
+static void test_a_new_topic_waits_for_the_leases_of_the_deleted_one_in_format_8(void **state)
+{
+	struct rig *r = *state;
+	restart_in_release(r, FSM_FORMAT_8);
 	const uint64_t token = begin(r);
 	struct fsm_lease fence;
 	assert_int_equal(do_delete(r, "jobs", ID), 0);
@@ -314,14 +331,14 @@ static void test_a_new_shard_that_is_placed_after_the_pause_starts_as_planned(vo
 static void test_a_fence_replaces_the_pause_after_a_delete_or_a_restore(void **state)
 {
 	struct rig *r = *state;
-	begin(r);
+	const uint64_t token = begin(r);
 	pause_shards(r, 2);
 	assert_int_equal(do_delete(r, "jobs", ID), 0);
 	create_stateless(r);
 	assert_false(is_growing(r));
 	assert_int_equal(do_place(r, "jobs", ID, 0, "w2"), FSM_LEASE_ACTIVE);
 
-	end_fences(r, r->index);
+	release(r, "w1", token);
 	assert_int_equal(do_place(r, "jobs", ID, 0, "w2"), 0);
 	pause_shards(r, 2);
 	assert_true(is_growing(r));
@@ -446,7 +463,8 @@ int main(void)
 		CASE(test_only_the_owners_release_completes_a_move),
 		CASE(test_shards_and_stored_partitions_stay_apart),
 		CASE(test_a_worker_is_forgotten_once_it_is_silent_and_has_no_lease),
-		CASE(test_a_new_topic_waits_for_the_leases_of_the_deleted_one),
+		CASE(test_a_new_topic_waits_for_the_releases_of_the_deleted_one),
+		CASE(test_a_new_topic_waits_for_the_leases_of_the_deleted_one_in_format_8),
 		CASE(test_a_restore_forgets_the_workers_and_waits_for_their_leases),
 		CASE(test_a_restored_partition_gets_no_worker),
 		CASE(test_a_hold_fences_only_a_cluster_without_shards_of_its_own),

@@ -49,8 +49,7 @@ static void test_routes_ask_for_grants(void **state)
 		if (!svc_ops[i].path)
 			continue;
 		const struct svc_operation *r = &svc_ops[i];
-		const bool is_open = strcmp(r->path, "/healthz") == 0 || strcmp(r->path, "/readyz") == 0 ||
-		                     strcmp(r->path, "/metrics") == 0;
+		const bool is_open = strcmp(r->path, "/healthz") == 0 || strcmp(r->path, "/readyz") == 0;
 
 		if ((r->grant == SVC_GRANT_NONE) != is_open)
 			fail_msg("%s: grant %d", r->path, (int)r->grant);

@@ -200,8 +200,15 @@ static const struct {
 	{ 167, "policy push",
 	  "version kinds lib? author note? params? settings? replaced_settings? engines? repair_params? "
 	  "unchanged_kinds? format?" },
-	{ 168, "setting of format 8", "name value?" },
+	{ 168, "setting", "name value?" },
 	{ 169, "pause shards", "topic expect_id old_count" },
+	{ 170, "migrate to format 9", "rows" },
+	{ 171, "copy rates", "rates{member rate}" },
+	{ 172, "shard verdict", "topic partition failures verdict{blame pause_ms? rule? reason? unready?} excused" },
+	{ 173, "worker verdict", "id version verdict{blame pause_ms? rule? reason? unready?}" },
+	{ 174, "worker topics", "id session topics" },
+	{ 175, "restart shards", "topic expect_id first last" },
+	{ 176, "worker warm-ups", "id session limit steps?{topic partition move_id step error?}" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

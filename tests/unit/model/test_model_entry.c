@@ -301,7 +301,7 @@ static void test_random_damage_is_survived(void **state)
 			struct entry_command c;
 			size_t count = 0;
 			while (entry_next(&v, &at, &c)) {
-				_Alignas(16) uint8_t out[COMMAND_PAYLOAD_SIZE];
+				alignas(16) uint8_t out[COMMAND_PAYLOAD_SIZE];
 				count++;
 				const int rc = entry_command_read(&c, &a, out, NULL);
 				assert_true(rc == 0 || rc == ERR_CORRUPT || rc == ERR_VERSION);

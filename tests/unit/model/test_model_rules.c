@@ -260,7 +260,7 @@ static void test_topic_alter(void **state)
 		{ "{\"max_in_flight_per_partition\":0}", NULL },
 		{ "{\"schema\":{},\"schema_base_version\":3}", NULL },
 		{ "{}", "" },
-		{ "{\"partitions\":0}", "" },
+		{ "{\"partitions\":0}", "partitions" },
 		{ "{\"retention_ms\":null}", "" },
 		{ "{\"partitions\":-1}", "partitions" },
 		{ "{\"partitions\":4097}", "partitions" },

@@ -25,7 +25,7 @@ static struct addrinfo *make_info(const char *text, const char *service, struct 
 	struct addrinfo *i = calloc(1, sizeof(*i) + sizeof(struct sockaddr_in));
 	assert_non_null(i);
 	struct sockaddr_in in = { .sin_family = AF_INET };
-	in.sin_port = htons((uint16_t)(service ? atoi(service) : 0)); /* NOLINT(cert-err34-c): our own digits */
+	in.sin_port = htons((uint16_t)(service ? atoi(service) : 0));
 	assert_int_equal(inet_pton(AF_INET, text, &in.sin_addr), 1);
 	memcpy(i + 1, &in, sizeof(in));
 	i->ai_family = AF_INET;

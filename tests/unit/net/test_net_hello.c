@@ -314,6 +314,117 @@ static void test_checksums_are_used_only_if_offered(void **state)
 	assert_true(both_done(&o) && !o.dialler.checksums && !o.acceptor.checksums);
 }
 
+static void test_hello_refuses_retired_releases(void **state)
+{
+	(void)state;
+	struct net_identity new = who("n1", 7, SECRET), old = who("n2", 7, SECRET);
+	struct outcome o;
+	for (old.self.entry_types = 0; old.self.entry_types <= COMMAND_MAX + 1; old.self.entry_types++) {
+		const bool is_retired = old.self.entry_types >= 38 && old.self.entry_types <= 168;
+		talk(&new, &old, NET_PURPOSE_PEER, NULL, NULL, &o);
+		assert_int_equal(both_done(&o), !is_retired);
+		assert_int_equal(o.dialler_err.detail, is_retired ? NET_MISMATCH_RELEASE : 0);
+		talk(&old, &new, NET_PURPOSE_FORWARD, NULL, NULL, &o);
+		assert_int_equal(o.dialler.refusal, is_retired ? NET_REFUSED_VERSION : NET_REFUSED_NONE);
+		assert_int_equal(strstr(o.acceptor_err.msg, "rolling upgrade to 0.8.0") != NULL, is_retired);
+	}
+}
+
+/* A restored server and a founder must notice that an old cluster still runs. */
+static void test_guards_against_a_second_cluster_hear_any_release(void **state)
+{
+	(void)state;
+	struct net_identity restored = who("n1", 8, SECRET), founder = who("n1", 8, SECRET), old = who("n2", 7, SECRET);
+	struct outcome o;
+	old.self.entry_types = CMD_SERVER_CHANGE;
+	restored.self.hides_cluster = true;
+	talk(&restored, &old, NET_PURPOSE_PEER, NULL, NULL, &o);
+	assert_true(both_done(&o));
+	founder.self.hears_claims = true;
+	talk(&old, &founder, NET_PURPOSE_PEER, NULL, NULL, &o);
+	assert_true(o.acceptor.met);
+	restored = who("n1", 0, SECRET); /* It would join. */
+	talk(&restored, &old, NET_PURPOSE_PEER, NULL, NULL, &o);
+	assert_false(both_done(&o));
+}
+
+static struct net_identity with_lineage(const char *name, uint64_t cluster, const uint8_t *secret)
+{
+	struct net_identity id = who(name, cluster, secret);
+	id.self.lineage.standing = NET_STANDING_MEMBER;
+	return id;
+}
+
+static void test_other_clusters_meet_only_if_they_authenticate(void **state)
+{
+	(void)state;
+	struct net_identity old = with_lineage("n1", 7, SECRET), new = with_lineage("n2", 8, SECRET);
+	struct outcome o;
+	new.self.lineage = (struct net_lineage){ NET_STANDING_RESTORED, 3, 40, { 6, 7 }, 2 };
+	for (int hides = 0; hides < 2; hides++) {
+		new.self.hides_cluster = hides;
+		talk(&new, &old, NET_PURPOSE_PEER, NULL, NULL, &o);
+		assert_true(o.dialler.met && o.acceptor.met && o.acceptor.peer.cluster_id == 8);
+		talk(&old, &new, NET_PURPOSE_PEER, NULL, NULL, &o);
+		assert_true(o.dialler.met && o.acceptor.met && o.dialler.peer.cluster_id == 8);
+		assert_false(net_exchange_is_done(&o.dialler) || net_exchange_is_done(&o.acceptor));
+		const struct net_lineage *heard = &o.dialler.peer.lineage;
+		assert_true(heard->standing == NET_STANDING_RESTORED && heard->origin_term == 3);
+		assert_true(heard->origin_index == 40 && net_lineage_names(heard, 7) && !net_lineage_names(heard, 8));
+	}
+	const struct net_identity strangers[] = { with_lineage("n3", 9, OTHER), with_lineage("n3", 9, NULL) };
+	for (size_t i = 0; i < 2; i++) {
+		talk(&old, &strangers[i], NET_PURPOSE_PEER, NULL, NULL, &o);
+		assert_true(!o.dialler.met && !o.acceptor.met && net_exchange_saw_other_cluster(&o.dialler));
+		talk(&strangers[i], &old, NET_PURPOSE_PEER, NULL, NULL, &o);
+		assert_false(o.dialler.met || o.acceptor.met);
+	}
+}
+
+static bool is_below_100(void *arg, uint64_t cluster_id)
+{
+	(void)arg;
+	return cluster_id < 100;
+}
+
+static void test_a_full_lineage_still_names_the_diallers_cluster(void **state)
+{
+	(void)state;
+	struct net_identity old = with_lineage("n1", 99, SECRET), new = with_lineage("n2", 200, SECRET);
+	struct outcome o;
+	memset(new.self.name, 'n', NET_NAME_MAX);
+	memset(new.self.addr, 'a', NET_ADDR_MAX);
+	new.is_predecessor = is_below_100;
+	for (uint64_t id = 1; id <= NET_PREDECESSORS_MAX; id++)
+		new.self.lineage.predecessors[new.self.lineage.predecessor_count++] = id;
+	talk(&old, &new, NET_PURPOSE_PEER, NULL, NULL, &o);
+	assert_true(o.dialler.met && net_lineage_names(&o.dialler.peer.lineage, 99));
+	old.self.cluster_id = 100;
+	talk(&old, &new, NET_PURPOSE_PEER, NULL, NULL, &o);
+	assert_true(o.dialler.met && !net_lineage_names(&o.dialler.peer.lineage, 100));
+}
+
+static void damage_first_frame(void *arg, int step, struct net_hello_out *frame)
+{
+	const size_t *bit = arg;
+	if (step == 0 && *bit / 8 < frame->len)
+		frame->body[*bit / 8] ^= (uint8_t)(1u << *bit % 8);
+	else if (step == 0)
+		frame->len = *bit % frame->len;
+}
+
+static void test_a_damaged_or_truncated_lineage_is_never_believed(void **state)
+{
+	(void)state;
+	struct net_identity old = with_lineage("n1", 7, SECRET), new = with_lineage("n2", 8, SECRET);
+	struct outcome o;
+	new.self.lineage = (struct net_lineage){ NET_STANDING_MEMBER, 0, 0, { 6, 7 }, 2 };
+	for (size_t bit = 0; bit < (size_t)8 * NET_HELLO_FRAME_MAX; bit++) {
+		talk(&new, &old, NET_PURPOSE_PEER, damage_first_frame, &bit, &o);
+		assert_false(o.dialler.met || o.acceptor.met || both_done(&o));
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -321,6 +432,11 @@ int main(void)
 		cmocka_unit_test(test_hello_introduces_both),
 		cmocka_unit_test(test_hello_refuses_who_does_not_fit),
 		cmocka_unit_test(test_hello_refuses_other_versions),
+		cmocka_unit_test(test_hello_refuses_retired_releases),
+		cmocka_unit_test(test_guards_against_a_second_cluster_hear_any_release),
+		cmocka_unit_test(test_other_clusters_meet_only_if_they_authenticate),
+		cmocka_unit_test(test_a_full_lineage_still_names_the_diallers_cluster),
+		cmocka_unit_test(test_a_damaged_or_truncated_lineage_is_never_believed),
 		cmocka_unit_test(test_hello_notices_any_changed_bit),
 		cmocka_unit_test(test_hello_refuses_other_lengths),
 		cmocka_unit_test(test_hello_cannot_be_replayed_or_reflected),

@@ -161,13 +161,17 @@ static void test_F16_damaged_file_is_not_sent(void **state)
 static void test_newer_image_stops_the_node(void **state)
 {
 	struct world *w = *state;
-	w->nodes[2].options.max_entry_type = CMD_MEMBER_EXTRA;
-	size_t leader = leave_third_behind(w);
-	world_stop(w, 0);
-	w->nodes[0].options.tags_json = "{\"rack\":\"a\"}"; /* needs a type that is younger than any so far */
-	world_start(w, 0);
-	world_until(w, world_leader(w) < WORLD_NODES && world_status(w, 0).registered);
-	leader = world_leader(w);
+	w->nodes[2].options.max_entry_type = COMMAND_NARAD_MAX;
+	const size_t leader = leave_third_behind(w);
+	const struct cmd_name user = { STR_LIT("nobody") };
+	struct entry_builder b;
+	struct slab *entry;
+	entry_builder_init(&b);
+	entry_builder_add(&b, CMD_USER_DELETE_RELEASE, &user); /* a type that is younger than any so far */
+	assert_int_equal(entry_builder_finish(&b, &(struct entry_header){ .origin = STR_LIT("n1") }, &entry, NULL), 0);
+	entry_builder_fini(&b);
+	world_propose_entry(w, leader, entry, 1, 0, CMD_USER_DELETE_RELEASE);
+	assert_true(world_wait(w, leader).code >= 0);
 	world_create(w, leader, "z");
 	all_take(w);
 	const raft_index before = world_status(w, leader).snapshot_index;

@@ -162,7 +162,7 @@ static void restart_as(struct world *w, size_t i, uint32_t max_type)
 static void test_format_changes_with_the_last_server(void **state)
 {
 	struct world *w = *state;
-	const uint32_t old = fsm_formats[FSM_FORMAT_1].last_type;
+	const uint32_t old = COMMAND_PREVIOUS_MAX;
 	w->nodes[2].options.max_entry_type = old;
 	start_three(w);
 	restart_as(w, 1, old);
@@ -182,6 +182,49 @@ static void test_new_cluster_starts_with_the_gate_open(void **state)
 	assert_int_equal(world_status(w, world_leader(w)).cluster_min_type, COMMAND_MAX);
 }
 
+/* The first entry of a new cluster migrates it, although its servers register at once, which is urgent. */
+static void test_writes_wait_for_the_first_migration(void **state)
+{
+	struct world *w = *state;
+	for (size_t i = 0; i < 3; i++) {
+		world_start(w, i);
+		w->nodes[i].slow = true;
+	}
+	world_until(w, world_leader(w) < 3);
+	const size_t leader = world_leader(w);
+	const raft_index last = world_status(w, leader).last_index;
+	world_propose(w, leader, "early", 1);
+	world_run(w, 500);
+	assert_int_equal(world_status(w, leader).last_index, last);
+	for (size_t i = 0; i < 3; i++)
+		w->nodes[i].slow = false;
+	const struct node_completion c = world_wait(w, leader);
+	assert_int_equal(c.code, 0);
+	assert_true(c.index > last + 1);
+	assert_int_equal(fsm_migrated_format(node_fsm(w->nodes[leader].node)), FSM_FORMAT_NEWEST);
+}
+
+/* The server that never returns still has its row of an old release. */
+static void test_retired_release_counts_as_the_previous_one(void **state)
+{
+	struct world *w = *state;
+	for (size_t i = 0; i < 3; i++)
+		w->nodes[i].options.max_entry_type = CMD_CONTROL_PAUSE;
+	w->nodes[0].options.max_entry_type = COMMAND_NARAD_MAX; /* This keeps the state in format 1. */
+	start_three(w);
+	for (size_t i = 0; i < 3; i++) {
+		world_stop(w, i);
+		w->nodes[i].options.max_entry_type = 0;
+	}
+	world_start(w, 0);
+	world_start(w, 1);
+	world_until(w, fsm_migrated_format(node_fsm(w->nodes[0].node)) == FSM_FORMAT_8);
+	world_create(w, world_leader(w), "new");
+	assert_int_equal(world_status(w, world_leader(w)).cluster_min_type, COMMAND_PREVIOUS_MAX);
+	world_start(w, 2);
+	world_until(w, fsm_migrated_format(node_fsm(w->nodes[2].node)) == FSM_FORMAT_NEWEST);
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, setup, world_teardown)
 
 int main(void)
@@ -194,6 +237,8 @@ int main(void)
 		CASE(test_start_is_readable_before_it_is_verified),
 		CASE(test_format_changes_with_the_last_server),
 		CASE(test_new_cluster_starts_with_the_gate_open),
+		CASE(test_writes_wait_for_the_first_migration),
+		CASE(test_retired_release_counts_as_the_previous_one),
 	};
 	return cmocka_run_group_tests_name("node_integrity", tests, NULL, NULL);
 }

@@ -345,7 +345,7 @@ static void test_ghost_stays_until_it_is_removed(void **state)
 {
 	struct world *w = *state;
 	for (size_t i = 0; i < 3; i++) /* in later formats the gate stays open */
-		w->nodes[i].options.max_entry_type = CMD_CONTROL_PAUSE;
+		w->nodes[i].options.max_entry_type = COMMAND_NARAD_MAX;
 	const size_t first = start_three(w);
 	world_start(w, 3);
 	w->nodes[3].deaf = true;
@@ -357,9 +357,9 @@ static void test_ghost_stays_until_it_is_removed(void **state)
 	assert_true(is_learner(w, leader, 3));
 	assert_int_equal(world_status(w, leader).cluster_min_type, 0);
 	const struct node_status s = world_status(w, leader);
-	assert_string_equal(node_held_back_by(&s, CMD_CONTROL_PAUSE)->id, w->nodes[3].name);
+	assert_string_equal(node_held_back_by(&s, COMMAND_NARAD_MAX)->id, w->nodes[3].name);
 	assert_int_equal(remove_server(w, leader, 3, ""), 0);
-	world_until(w, world_status(w, leader).cluster_min_type == CMD_CONTROL_PAUSE);
+	world_until(w, world_status(w, leader).cluster_min_type == COMMAND_NARAD_MAX);
 }
 
 /* ---- wiped disks ---- */

@@ -208,7 +208,8 @@ static void test_start_waits_for_the_state_and_not_for_ever(void **state)
 	world_stop(w, 0);
 	world_log_clear();
 	w->nodes[0].slow = true;
-	world_start_leader(w);
+	world_start(w, 0);
+	world_until(w, node_is_leader(w->nodes[0].node));
 	world_run(w, 50000);
 	assert_false(node_may_create(w->nodes[0].node));
 	world_until(w, node_may_create(w->nodes[0].node));
@@ -243,6 +244,20 @@ static void test_F23_low_disk_recovers_by_itself(void **state)
 	set_room(w->root, NODE_ROOM_RESERVE + MIB);
 	world_until(w, !world_status(w, 0).room.low);
 	assert_true(world_logged("disk.room"));
+}
+
+/* Deletions wait for the first migration, so that must not wait for free space. */
+static void test_low_disk_does_not_stop_the_first_migration(void **state)
+{
+	struct world *w = *state;
+	w->nodes[0].options.max_entry_type = COMMAND_NARAD_MAX;
+	world_start_leader(w);
+	world_stop(w, 0);
+	w->nodes[0].options.max_entry_type = 0;
+	set_room(w->root, 8 * MIB);
+	world_start_leader(w);
+	assert_true(world_status(w, 0).room.low);
+	world_create(w, 0, "a");
 }
 
 /* F23: only the leader's disk fills: the office moves, once, and writes go on there. */
@@ -335,22 +350,40 @@ static void test_heartbeat_does_not_wait_for_later_entries(void **state)
 		assert_int_equal(world_wait(w, 0).code, 0);
 }
 
-static void test_idle_database_loses_its_free_pages(void **state)
+/* Lets half a minute pass, with a heartbeat in each second and this many other writes. */
+static void run_period(struct world *w, int writes)
+{
+	for (int second = 0; second < 30; second++) {
+		for (int i = second; i < writes; i += 30) {
+			char name[24];
+			snprintf(name, sizeof(name), "t%" PRIu64, world_applied(w, 0));
+			world_create(w, 0, name);
+		}
+		send_heartbeats(w, 1);
+		world_run(w, 1000);
+	}
+}
+
+static void test_quiet_database_loses_its_free_pages(void **state)
 {
 	struct world *w = *state;
 	world_start_leader(w);
-	add_free_pages(w, 5 * MIB);
-	send_heartbeats(w, 10);
-	world_run(w, 200000);
-	world_create(w, 0, "a"); /* A write starts the wait again. */
-	send_heartbeats(w, 10);
-	world_run(w, 290000);
-	assert_true(snap_size(snap_path(w, 0, "fsm.mdb")) > (off_t)(5 * MIB));
-	world_run(w, 10000);
-	world_until(w, world_logged("compaction.done"));
+	world_create(w, 0, "a");
+	add_free_pages(w, 2 * MIB);
+	for (int period = 0; period < 3; period++)
+		run_period(w, 150);
+	assert_false(world_logged("compaction.done"));
+	for (int period = 0; period < 3; period++)
+		run_period(w, 2);
+	assert_true(world_logged("compaction.done"));
 	assert_true(snap_size(snap_path(w, 0, "fsm.mdb")) < (off_t)MIB);
 	assert_false(world_logged("snapshot.taken"));
 	assert_true(world_has_topic(w, 0, "a"));
+
+	const uint64_t ended_ms = w->nodes[0].node->compaction.ended_ms;
+	for (int period = 0; period < 4; period++)
+		run_period(w, 2);
+	assert_int_equal(w->nodes[0].node->compaction.ended_ms, ended_ms);
 }
 
 static void test_mostly_unused_database_is_compacted(void **state)
@@ -376,7 +409,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(test_mostly_unused_database_is_compacted, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_heartbeat_does_not_wait_for_later_entries, setup_one,
 		                                world_teardown),
-		cmocka_unit_test_setup_teardown(test_idle_database_loses_its_free_pages, setup_one, world_teardown),
+		cmocka_unit_test_setup_teardown(test_quiet_database_loses_its_free_pages, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_F16_flipped_bit_is_found, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_F16_damaged_copy_is_no_snapshot, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_undecodable_entry_is_consumed, setup_three, world_teardown),
@@ -384,6 +417,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(test_start_waits_for_the_state_and_not_for_ever, setup_one,
 		                                world_teardown),
 		cmocka_unit_test_setup_teardown(test_F23_low_disk_recovers_by_itself, setup_one, world_teardown),
+		cmocka_unit_test_setup_teardown(test_low_disk_does_not_stop_the_first_migration, setup_one,
+		                                world_teardown),
 		cmocka_unit_test_setup_teardown(test_F23_leader_with_a_full_disk_hands_over, setup_three,
 		                                world_teardown),
 		cmocka_unit_test_setup_teardown(test_F23_follower_with_a_full_disk_waits, setup_three, world_teardown),

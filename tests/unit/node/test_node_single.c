@@ -264,7 +264,7 @@ static void test_held_back_is_said_once_a_minute(void **state)
 static void test_gate_ignores_removed_servers(void **state)
 {
 	struct world *w = *state;
-	w->nodes[0].options.max_entry_type = CMD_CONTROL_PAUSE;
+	w->nodes[0].options.max_entry_type = COMMAND_NARAD_MAX;
 	world_start_leader(w);
 	world_until(w, world_status(w, 0).registered);
 	const struct member m = { .id = STR_LIT("old"),
@@ -284,7 +284,7 @@ static void test_gate_ignores_removed_servers(void **state)
 	world_propose_entry(w, 0, entry, 1, 0, CMD_MEMBER_JOIN);
 	assert_int_equal(world_wait(w, 0).code, 0);
 	world_step(w);
-	assert_int_equal(world_status(w, 0).cluster_min_type, CMD_CONTROL_PAUSE);
+	assert_int_equal(world_status(w, 0).cluster_min_type, COMMAND_NARAD_MAX);
 }
 
 /* A proposal before there is a leader is refused, not kept. */

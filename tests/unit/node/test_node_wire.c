@@ -363,8 +363,7 @@ static void test_a_later_release_can_add_a_field(void **state)
 	(void)state;
 	static const struct field fields[] = { FIELD(U64, later_probe, round, "round", 0),
 		                               FIELD(STR, later_probe, zone, "zone", FIELD_ADDED) };
-	const struct record_type later = RECORD_TYPE("probe", later_probe, fields),
-				 original = record_without_added(&later);
+	const struct record_type later = RECORD_TYPE("probe", later_probe, fields);
 	struct later_probe probe = { 7, STR_LIT("eu") };
 	struct wire_probe today;
 	struct wire_out o = { 0 };
@@ -372,8 +371,7 @@ static void test_a_later_release_can_add_a_field(void **state)
 	wire_put_record(&o, &later, &probe);
 	assert_int_equal(record_read_mp_extensible(&wire_probe_type, o.head.data, o.head.len, &a, &today, NULL), 0);
 	assert_int_equal(today.round, 7);
-	wire_put_record(&o, &original, &probe);
-	assert_int_equal(record_read_mp(&wire_probe_type, o.head.data, o.head.len, &a, &today, NULL), 0);
+	wire_put_record(&o, &wire_probe_type, &today);
 	assert_int_equal(record_read_mp_extensible(&later, o.head.data, o.head.len, &a, &probe, NULL), 0);
 	assert_true(probe.round == 7 && !probe.zone.p);
 	assert_int_equal(record_read_mp_extensible(&later, "\x90", 1, &a, &probe, NULL), ERR_CORRUPT);

@@ -3,6 +3,7 @@
 
 #include <sys/wait.h>
 
+#include "model/patterns.h"
 #include "service/auth/bcrypt.h"
 #include "service/auth/permissions.h"
 #include "service/auth/throttle.h"
@@ -243,8 +244,7 @@ static void test_patterns(void **state)
 
 	(void)state;
 	for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-		assert_int_equal(grant_pattern_matches(str_of(cases[i].pattern), str_of(cases[i].name)),
-		                 cases[i].matches);
+		assert_int_equal(pattern_matches(str_of(cases[i].pattern), str_of(cases[i].name)), cases[i].matches);
 }
 
 /* What each grant opens, and what it leaves shut. */

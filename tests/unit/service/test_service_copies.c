@@ -383,29 +383,6 @@ static void test_what_operators_are_refused(void **state)
 	assert_int_equal(world.index, before);
 }
 
-/* What a broker leads that restarts is led by others from the entry on that takes it away, and each gets its share. */
-static void test_a_broker_that_restarts_hands_over(void **state)
-{
-	struct svc_request rq = request_of(SVC_MEMBER_LEAVE, NULL, "{\"mode\":\"restart\"}");
-	const raft_index before = world.index;
-	struct answered rows;
-
-	(void)state;
-	assert_int_equal(do_sync(1, "b3", false), 0); /* of partition 0: nobody's heir */
-	world_hold_back(CMD_MIGRATE - 1);             /* After the upgrade, the failover controller does this. */
-	rq.member_id = S("b1");
-	rq.session = str_of(sessions[1]);
-	run_to_end(&rq, &a);
-	assert_answer(&a, 200, "");
-	assert_holds(&a, "\"status\":\"dead\"");
-	assert_int_equal(world.index, before + 2);
-	ask(SVC_TOPIC_ASSIGNMENTS, "orders", NULL, &rows);
-	assert_null(strstr(rows.body, "\"owner_id\":\"b1\""));
-	assert_null(strstr(rows.body, "owner_dead"));
-	assert_holds(&rows, "\"partition\":0,\"state\":\"placed\",\"owner_id\":\"b2\"");
-	assert_holds(&rows, "\"owner_id\":\"b3\"");
-}
-
 /* A copy that is missing, or lacks something, is told with what is to come of it. */
 static void test_why_tells_of_copies(void **state)
 {
@@ -545,7 +522,6 @@ int main(void)
 		COPIES(test_what_the_log_refuses_is_left_out),
 		COPIES(test_bodies_that_are_refused),
 		COPIES(test_what_operators_are_refused),
-		COPIES(test_a_broker_that_restarts_hands_over),
 		COPIES(test_why_tells_of_copies),
 		COPIES(test_refusals_are_quiet_in_elections_and_loud_else),
 		COPIES(test_seed_rule_would_elect_what_lacks_data),

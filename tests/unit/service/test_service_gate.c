@@ -127,7 +127,7 @@ static void test_F26_what_cannot_fall_back_is_refused(void **state)
 
 	(void)state;
 	make_topic("t");
-	ask(SVC_MEMBER_REGISTER, NULL, "{\"id\":\"b1\",\"addr\":\"h:1\"}", &a);
+	ask(SVC_MEMBER_REGISTER, NULL, "{\"id\":\"b1\",\"addr\":\"h:1\",\"session\":\"0123456789abcdef\"}", &a);
 	commit_one();
 	assert_answer(&a, 201, "");
 	world_hold_back(37);
@@ -138,7 +138,6 @@ static void test_F26_what_cannot_fall_back_is_refused(void **state)
 		request_of(SVC_TOPIC_ALTER, "t", "{\"labels\":{\"k\":\"v\"}}"),
 		request_of(SVC_MEMBER_REGISTER, NULL, "{\"id\":\"b2\",\"addr\":\"h:1\"}"),
 		request_of(SVC_TOPIC_CREATE, NULL, "{\"name\":\"u\",\"stateless\":true}"),
-		request_of(SVC_WORKER_REGISTER, NULL, "{\"topics\":[\"u\"]}"),
 		patch,
 		beat,
 	};
@@ -150,6 +149,24 @@ static void test_F26_what_cannot_fall_back_is_refused(void **state)
 		assert_holds(&a, "old (build 0.1) supports types up to 37");
 		assert_holds(&a, "\"members\":[\"old\"]");
 		assert_int_equal(world.proposal_count, 0);
+	}
+}
+
+/* Narad's types lack the status of a drain and the cancellation of its moves, which are only additions. */
+static void test_F26_a_drain_needs_only_narads_types(void **state)
+{
+	const struct member m = { .id = S("m1"), .addr = S("h:1"), .status = S(MEMBER_ALIVE), .last_heartbeat = 1 };
+	static const enum svc_op ops[] = { SVC_MEMBER_DECOMMISSION, SVC_MEMBER_RECOMMISSION };
+
+	(void)state;
+	assert_int_equal(apply_command(CMD_MEMBER_JOIN, &m), 0);
+	world_hold_back(COMMAND_NARAD_MAX);
+	for (size_t i = 0; i < ARRAY_LEN(ops); i++) {
+		struct svc_request rq = request_of(ops[i], NULL, NULL);
+
+		rq.member_id = m.id;
+		assert_int_equal(carry_out(rq), CMD_MEMBER_DRAINING);
+		assert_answer(&a, 204, "");
 	}
 }
 
@@ -168,7 +185,8 @@ static unsigned use_option(enum topic_option option, const char *topic)
 		         o->initial < o->max ? o->initial + 1 : o->min);
 		snprintf(initial, sizeof(initial), "{\"%s\":%" PRId64 "}", o->name, o->initial);
 	}
-	snprintf(body, sizeof(body), "{\"name\":\"%s\",%s%s}", topic, needs_replicas ? "\"replicas\":2," : "", changed);
+	snprintf(body, sizeof(body), "{\"name\":\"%s\",%s%s%s}", topic, needs_replicas ? "\"replicas\":2," : "",
+	         option == TOPIC_OPTION_stopped ? "\"stateless\":true," : "", changed);
 	const unsigned type = run_op(SVC_TOPIC_CREATE, NULL, body);
 
 	if (a.status != 201)
@@ -183,14 +201,16 @@ static unsigned use_option(enum topic_option option, const char *topic)
 	return type > alter_type ? type : alter_type;
 }
 
-/* An option works as soon as every server knows its format, with the entry types of that format. */
+/* An option works as soon as every server knows its format. */
 static void test_F26_topic_options_wait_for_their_format(void **state)
 {
 	char topic[32];
 
 	(void)state;
-	for (enum fsm_format format = FSM_FORMAT_1; format <= FSM_FORMAT_NEWEST; format++) {
+	for (enum fsm_format format = FSM_FORMAT_8; format <= FSM_FORMAT_NEWEST; format++) {
 		world_hold_back(fsm_formats[format].last_type);
+		/* The leader migrates as soon as it may. */
+		assert_int_equal(apply_command(fsm_formats[format].migrate_type, &(struct cmd_migrate){ 1024 }), 0);
 		for (enum topic_option option = 0; option < TOPIC_OPTION_COUNT; option++) {
 			snprintf(topic, sizeof(topic), "t%d-%d", (int)format, (int)option);
 			const unsigned type = use_option(option, topic);
@@ -201,8 +221,7 @@ static void test_F26_topic_options_wait_for_their_format(void **state)
 				continue;
 			}
 			assert_in_range(a.status, 200, 201);
-			assert_in_range(type, 1, fsm_formats[format].last_type);
-			assert_int_equal(type == CMD_TOPIC_OPTIONS, format >= TOPIC_OPTIONS_FORMAT);
+			assert_int_equal(type, CMD_TOPIC_OPTIONS);
 		}
 	}
 }
@@ -227,6 +246,7 @@ int main(void)
 		CASE(test_F26_writes_fall_back),
 		CASE(test_F26_types_are_judged_one_by_one),
 		CASE(test_F26_what_cannot_fall_back_is_refused),
+		CASE(test_F26_a_drain_needs_only_narads_types),
 		CASE(test_F26_topic_options_wait_for_their_format),
 		CASE(test_status_names_who_holds_back),
 	};

@@ -24,7 +24,7 @@ static struct keyring ring(const char *current, const char *previous)
 	const struct net_secrets s = { .current = str_of(current), .previous = str_of(previous ? previous : "") };
 	struct keyring k;
 	assert_true(keyring_may_seal(&s));
-	assert_int_equal(keyring_init(&k, &s, STR_LIT("saltsaltsaltsaltsaltsaltsaltsalt"), true, NULL), 0);
+	assert_int_equal(keyring_init(&k, &s, STR_LIT("saltsaltsaltsaltsaltsaltsaltsalt"), NULL), 0);
 	return k;
 }
 
@@ -130,14 +130,31 @@ static void test_short_secrets_seal_nothing(void **state)
 	assert_false(keyring_may_seal(&brief));
 }
 
+/* Release 0.1.0 derived its key from the file as it was, with a BOM or CR. */
+static void test_key_of_the_raw_secret_still_opens(void **state)
+{
+	const struct net_secrets file = { .current = STR_LIT(SECRET), .current_raw = STR_LIT(SECRET "\r") };
+	const struct keyring old = ring(SECRET "\r", NULL);
+	struct keyring k;
+	struct arena a = { 0 };
+	struct sealed sealed;
+	char out[PASSWORD_MAX];
+	size_t len;
+	(void)state;
+	assert_int_equal(keyring_seal(&old, &tuple, STR_LIT(PASSWORD), &a, &sealed, NULL), 0);
+	assert_int_equal(keyring_init(&k, &file, STR_LIT("saltsaltsaltsaltsaltsaltsaltsalt"), NULL), 0);
+	assert_int_equal(keyring_open(&k, &tuple, &sealed, out, &len, NULL), 0);
+	assert_memory_equal(out, PASSWORD, strlen(PASSWORD));
+	assert_string_equal(k.current.version, ring(SECRET, NULL).current.version);
+	arena_fini(&a);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_keys_are_derived_as_elsewhere),
-		cmocka_unit_test(test_seal_and_open),
-		cmocka_unit_test(test_open_refuses_what_was_moved),
-		cmocka_unit_test(test_rotation),
-		cmocka_unit_test(test_prints),
+		cmocka_unit_test(test_keys_are_derived_as_elsewhere),     cmocka_unit_test(test_seal_and_open),
+		cmocka_unit_test(test_open_refuses_what_was_moved),       cmocka_unit_test(test_rotation),
+		cmocka_unit_test(test_key_of_the_raw_secret_still_opens), cmocka_unit_test(test_prints),
 		cmocka_unit_test(test_short_secrets_seal_nothing),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

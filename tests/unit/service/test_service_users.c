@@ -1,4 +1,7 @@
 /* The writes of users, the root user's rules, and how the first user comes to be. */
+#include <limits.h>
+#include <sys/stat.h>
+
 #include "tests/support/service_world.h"
 
 #include "fsm/users/users.h"
@@ -65,7 +68,7 @@ static void keep_line(void *arg, enum log_level level, const char *line)
 {
 	(void)arg;
 	(void)level;
-	if (strstr(line, "audit"))
+	if (strstr(line, "audit") || strstr(line, "auth.admin_"))
 		snprintf(lines + strlen(lines), sizeof(lines) - strlen(lines), "%s\n", line);
 }
 
@@ -435,32 +438,77 @@ static void test_root_gets_the_given_password(void **state)
 	assert_true(next == UINT64_MAX); /* nobody wakes up for it any more */
 }
 
-static char said[512];
-
-static void keep_password(void *arg, enum log_level level, const char *line)
+static const char *password_path(void)
 {
-	(void)arg;
-	(void)level;
-	if (strstr(line, "auth.admin_made"))
-		snprintf(said, sizeof(said), "%s", strstr(line, "password=") + 9);
+	static char path[PATH_MAX];
+
+	snprintf(path, sizeof(path), "%s/admin-password", world.dir);
+	return path;
 }
 
-/* Without a file one is made: long, said once in the log, and it is the one. */
+static void write_password_file(const char *text)
+{
+	FILE *file = fopen(password_path(), "w");
+
+	assert_non_null(file);
+	fputs(text, file);
+	assert_int_equal(fclose(file), 0);
+}
+
+static void assert_file_has_the_password(void)
+{
+	char line[64];
+	FILE *file = fopen(password_path(), "r");
+
+	assert_non_null(file);
+	assert_non_null(fgets(line, sizeof(line), file));
+	assert_int_equal(fclose(file), 0);
+	assert_string_equal(line + 32, "\n");
+	line[32] = '\0';
+	assert_true(bcrypt_matches(str_of(line), hash_of("admin")));
+	assert_null(strstr(lines, line));
+	assert_non_null(strstr(lines, password_path()));
+	assert_string_equal(world.svc[0]->seed.password, "");
+}
+
 static void test_root_gets_a_random_password(void **state)
 {
+	struct stat st;
+
 	(void)state;
-	said[0] = '\0';
-	log_configure(LOG_LEVEL_INFO, LOG_FORMAT_TEXT);
+	seed();
+	assert_file_has_the_password();
+	assert_int_equal(stat(password_path(), &st), 0);
+	assert_int_equal(st.st_mode & 0777, 0600);
+}
+
+/* The entry of the attempt before a crash may still commit. */
+static void test_root_keeps_the_password_of_an_earlier_attempt(void **state)
+{
+	(void)state;
+	write_password_file("0123456789abcdef0123456789abcdef\n");
+	seed();
+	assert_true(bcrypt_matches(S("0123456789abcdef0123456789abcdef"), hash_of("admin")));
+}
+
+static void test_root_replaces_a_torn_password(void **state)
+{
+	(void)state;
+	write_password_file("0123");
+	seed();
+	assert_file_has_the_password();
+}
+
+static void test_root_waits_until_its_password_is_stored(void **state)
+{
+	(void)state;
+	assert_int_equal(mkdir(password_path(), 0700), 0);
 	turn();
-	assert_true(pool_turn(world.pool));
-	turn();
-	log_set_sink(keep_password, NULL);
-	commit_one();
-	log_set_sink(NULL, NULL);
-	log_configure(LOG_LEVEL_ERROR, LOG_FORMAT_TEXT);
-	assert_int_equal(strcspn(said, " "), 32);
-	assert_true(bcrypt_matches((struct str){ said, 32 }, hash_of("admin")));
-	assert_string_equal(world.svc[0]->seed.password, "");
+	assert_false(pool_turn(world.pool));
+	assert_int_equal(rmdir(password_path()), 0);
+	world.svc[0]->seed.again_ms = 0;
+	seed();
+	assert_file_has_the_password();
 }
 
 /* A follower makes nobody, and clients are told that there is nobody yet; an attempt that came to nothing is repeated.
@@ -501,6 +549,12 @@ int main(void)
 		USERS(test_each_change_is_audited),
 		cmocka_unit_test_setup_teardown(test_root_gets_the_given_password, setup_with_password, world_teardown),
 		cmocka_unit_test_setup_teardown(test_root_gets_a_random_password, setup_without_password,
+		                                world_teardown),
+		cmocka_unit_test_setup_teardown(test_root_keeps_the_password_of_an_earlier_attempt,
+		                                setup_without_password, world_teardown),
+		cmocka_unit_test_setup_teardown(test_root_replaces_a_torn_password, setup_without_password,
+		                                world_teardown),
+		cmocka_unit_test_setup_teardown(test_root_waits_until_its_password_is_stored, setup_without_password,
 		                                world_teardown),
 		cmocka_unit_test_setup_teardown(test_root_is_made_by_the_leader_alone, setup_with_password,
 		                                world_teardown),

@@ -178,7 +178,7 @@ static _Atomic uint64_t looks;
 static void *looker_main(void *arg)
 {
 	(void)arg;
-	static _Thread_local struct wal_look look;
+	static thread_local struct wal_look look;
 	raft_index lo = 1;
 	while (!atomic_load(&done)) {
 		wal_index_look(&shared, lo, &look);

@@ -1,5 +1,8 @@
-// Idle-workers runs many workers without work in one process, for tests/bench/idle_workers.lua. It prints a line when
-// a shard starts or stops. The workers join one by one, and SIGHUP replaces one after another.
+// Idle-workers runs many workers without work in one process, for the benchmarks in tests/bench. It prints a line
+// when a shard starts or stops. The workers join one by one, and SIGHUP replaces one after another.
+//
+// Its arguments are the URLs, a token, the number of workers, their topic, in which # stands for a worker's number,
+// and the prefix of their names.
 package main
 
 import (
@@ -8,6 +11,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -30,9 +34,10 @@ const joinEvery = 73 * time.Millisecond
 // start runs a worker. The function that it returns stops the worker, and waits until that has left.
 func start(urls []string, token string, number int) (stop func()) {
 	first := number % len(urls)
-	rotated := append(append([]string{}, urls[first:]...), urls[:first]...)
-	config := worker.Config{Veena: client.Config{URLs: rotated, Token: token}, Topics: []string{"jobs"},
-		Name: fmt.Sprint("w", number)}
+	rotated := slices.Concat(urls[first:], urls[:first])
+	topic := strings.ReplaceAll(os.Args[4], "#", strconv.Itoa(number))
+	config := worker.Config{Veena: client.Config{URLs: rotated, Token: token}, Topics: []string{topic},
+		Name: fmt.Sprint(os.Args[5], number)}
 	ctx, cancel := context.WithCancel(context.Background())
 	hasLeft := make(chan struct{})
 	go func() {

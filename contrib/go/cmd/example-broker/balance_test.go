@@ -57,7 +57,7 @@ func TestBalancingWithRealReports(t *testing.T) {
 	check(t, err)
 	value := strings.Repeat("x", size/5) + "\n"
 	var clients []*partitionClient
-	for p := 0; p < partitions; p++ {
+	for p := range partitions {
 		clients = append(clients, &partitionClient{routes: routes, timeout: time.Minute,
 			partition: member.Partition{Topic: topic.Name, TopicID: topic.ID, Number: p}})
 		check(t, clients[p].produce(ctx, strings.NewReader(strings.Repeat(value, 5)), io.Discard))

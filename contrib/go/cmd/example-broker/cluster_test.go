@@ -151,7 +151,7 @@ func TestClusterUnderLoad(t *testing.T) {
 		var out strings.Builder
 		count, next := <-counts[i], 0
 		check(t, c.consume(ctx, 0, false, &out))
-		for _, value := range strings.Split(strings.TrimSuffix(out.String(), "\n"), "\n") {
+		for value := range strings.SplitSeq(strings.TrimSuffix(out.String(), "\n"), "\n") {
 			if value == fmt.Sprint("v", next) {
 				next++
 			} else if value != fmt.Sprint("v", next-1) { // A retry may repeat a value.

@@ -57,7 +57,7 @@ func decodeLine(line []byte) (r record, ok bool) {
 // openLog creates the file if needed. It drops a half-written last record. After any other damage it leaves the
 // file as it is, and the log can only be read, up to that record.
 func openLog(path string) (*partitionLog, error) {
-	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o666)
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -47,8 +47,7 @@ type response struct {
 	Error   string   `json:"error,omitempty"`
 	End     int64    `json:"end"`
 	Records []record `json:"records,omitempty"`
-	// Backlog tells a follower how many bytes the log has after Records. Releases up to 0.7.0 send none, so a copy from
-	// them is not limited.
+	// Backlog tells a follower how many bytes the log has after Records.
 	Backlog int64 `json:"backlog,omitempty"`
 	// Unsettled tells a consumer that a new leader's high watermark is still below what may have been acknowledged.
 	Unsettled bool `json:"unsettled,omitempty"`

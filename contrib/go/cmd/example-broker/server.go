@@ -118,7 +118,7 @@ func fetch(leader *member.Leader, log *partitionLog, req request) (response, err
 }
 
 func consume(ctx context.Context, leader *member.Leader, log *partitionLog, req request) (resp response, err error) {
-	// Clients of older releases expect this response, and not an error, from a leader that is still taking over.
+	// A leader that is still taking over may not know all that was acknowledged, so the consumer must ask again.
 	if _, committed := poll(leader, func(_, committed int64) bool {
 		return committed > req.Offset && committed >= leader.StartOffset()
 	}); committed < leader.StartOffset() {

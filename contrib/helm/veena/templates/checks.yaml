@@ -40,11 +40,25 @@ spec:
           volumeMounts: {{ toJson $server.volumeMounts }}
       volumes: {{ append $server.volumes (dict "name" "data" "emptyDir" dict) | toJson }}
 
+{{- /* A rollout does not stop for an alarm. This hook runs after `load`, which may bring the converted policies. */}}
+{{- $restartsServers := ne (get $before "veena/pod-template") (include "veena.serverPodHash" .) }}
+{{- if $restartsServers }}
+{{- $script := include "veena.script" (list . "skip-if-down" "check-policies") }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-check-policies
+  labels: {{- include "veena.labels" . | nindent 4 }}
+  annotations: {{- include "veena.hook" (list "pre-upgrade" 0) | nindent 4 }}
+spec: {{- include "veena.job" (dict "root" $next "script" $script) | nindent 2 }}
+{{- end }}
+
 {{- /* A rollout stops the last server whatever the state of the others, and each further one only after its predecessor
 is ready. So it keeps the quorum if the last server can be spared. Fewer than three servers can never spare one. This hook
 runs after a scale-down has removed its servers. */}}
 {{- $count := min .Values.replicas (dig "spec" "replicas" .Values.replicas $set) }}
-{{- if and (ge $count 3) (ne (get $before "veena/pod-template") (include "veena.serverPodHash" .)) }}
+{{- if and (ge $count 3) $restartsServers }}
 {{- $script := printf `%sveena health --wait --timeout 20s --without %s-%d --ignore only_replica,no_failover || {
   echo "This upgrade restarts the servers, which could end the quorum. If it is the repair, see" >&2
   echo "docs/operations/kubernetes.md#repair-a-server-that-is-down. To proceed anyway, add --set skipChecks=$(date +%%s)." >&2

@@ -1,5 +1,15 @@
 {{- /* Generated Secrets are read back on each upgrade and outlive `helm uninstall`, because volumes and backups need them. */}}
 {{- $name := include "veena.name" . }}
+{{- /* A cluster returns a list even if it has no Secrets. Without a cluster, every rendering would generate new ones. */}}
+{{- $missing := list }}
+{{- if not .Values.credentials.existingSecret }}{{ $missing = append $missing "credentials.existingSecret" }}{{ end }}
+{{- if not .Values.tls.existingSecret }}{{ $missing = append $missing "tls.existingSecret" }}{{ end }}
+{{- if $missing }}
+{{- if not (lookup "v1" "Secret" .Release.Namespace "") }}
+{{- fail (printf "this rendering cannot read the cluster, so it would replace the Secrets each time; set %s, or use --dry-run=server for a preview; see docs/operations/kubernetes.md#argo-cd-and-helm-template" (join " and " $missing)) }}
+{{- end }}
+{{- end }}
+
 {{- if not .Values.credentials.existingSecret }}
 {{- $old := (lookup "v1" "Secret" .Release.Namespace (printf "%s-credentials" $name)).data | default dict }}
 {{- $data := dict "admin" ($old.admin | default (randAlphaNum 32 | b64enc))

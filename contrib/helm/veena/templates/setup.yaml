@@ -32,7 +32,8 @@ it after the data has migrated. The job after the rollout has work only if no se
 {{- $secret := dict "name" .existingSecret "items" (list $item) "optional" $.Release.IsUpgrade }}
 {{- $sources = append $sources (dict "secret" $secret) }}
 {{- end }}
-{{- $job := dict "args" (keys $users | sortAlpha) "volume" (dict "projected" (dict "sources" $sources)) }}
+{{- $args := concat (.Values.acceptDataLoss | default false | ternary (list "--yes") list) (keys $users | sortAlpha) }}
+{{- $job := dict "args" $args "volume" (dict "projected" (dict "sources" $sources)) }}
 {{- $events := .Release.IsUpgrade | ternary "pre-upgrade,post-upgrade" "post-install,post-upgrade" }}
 apiVersion: v1
 kind: ConfigMap

@@ -22,6 +22,7 @@ final class KafkaFleet {
     private static final int TOPICS_PER_REQUEST = 50; // A request may produce 10,000 records.
     private static final int CREATORS = 4;
     private static final int TIMEOUT_MS = 60_000;
+    private static final int PORT = Integer.getInteger("advertised.port", 1); // By default, nothing listens there.
 
     private final Quorum quorum;
     private final MetadataObserver observer;
@@ -38,7 +39,7 @@ final class KafkaFleet {
             var request = new BrokerRegistrationRequestData().setBrokerId(id).setClusterId(quorum.clusterId)
                 .setIncarnationId(Uuid.randomUuid()).setRack("r" + id % 3).setLogDirs(List.of(Uuid.randomUuid()));
             request.listeners().add(
-                new BrokerRegistrationRequestData.Listener().setName("PLAINTEXT").setHost("127.0.0.1").setPort(1));
+                new BrokerRegistrationRequestData.Listener().setName("PLAINTEXT").setHost("127.0.0.1").setPort(PORT));
             QuorumFeatures.defaultSupportedFeatureMap(false).forEach((name, range) -> request.features().add(
                 new BrokerRegistrationRequestData.Feature().setName(name)
                     .setMinSupportedVersion(range.min()).setMaxSupportedVersion(range.max())));

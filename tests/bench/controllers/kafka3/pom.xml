@@ -3,6 +3,9 @@
   <groupId>veena</groupId>
   <artifactId>bench-kafka3</artifactId>
   <version>0</version>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>org.apache.kafka</groupId>

@@ -13,7 +13,6 @@ local proc, eventually = harness.proc, harness.eventually
 local VEENA = os.getenv("VEENA") or "build/veena"
 local PROMETHEUS = os.getenv("PROMETHEUS")
 local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
-local NODE = os.getenv("NODE") or "node"
 -- Keys, by their form in a URL's query.
 local KEYS = { [""] = "", a = "a", alice = "alice", bob = "bob", ["123456789"] = "123456789",
 	["gr%C3%B6%C3%9Fe"] = "größe", ["a+b"] = "a b", ["a%20c"] = "a c", ["a%2Bb"] = "a+b", ["x%3By%26z"] = "x;y&z",
@@ -233,7 +232,7 @@ describe("the guide's recipe #extended", function()
 		end
 		local create, first_worker, second_worker, configure, proxy, request = table.unpack(commands)
 		local function start(line)
-			local _, out = sh:start("echo pid $$; exec " .. line:gsub(" &$", ""):gsub("^node", NODE))
+			local _, out = sh:start("echo pid $$; exec " .. line:gsub(" &$", ""))
 			return tonumber((workers.wait_for(out, "pid (%d+)\n")))
 		end
 		local function ask(query)
@@ -292,6 +291,18 @@ describe("the guide's recipe #extended", function()
 			eventually(30000, "a write succeeds", function() return redis.call(front, { "SET", "key", value }) == "OK" end)
 		end
 		write("before")
+
+		-- Neither the client of a slow script nor an idle one is cut off.
+		local idle = assert(socket.connect("127.0.0.1", front))
+		idle:settimeout(30)
+		assert(idle:send("PING\r\n") and idle:receive())
+		assert.equal(1, redis.call(front, { "EVAL", [[
+			local function now() local time = redis.call("TIME") return time[1] + time[2] / 1e6 end
+			local stop = now() + 1.9
+			repeat until now() > stop
+			return 1]], 0 }))
+		assert(idle:send("PING\r\n") and idle:receive())
+		idle:close()
 
 		-- A new process begins with every server up, as after a reload. Each connection would go to the next one.
 		proc.kill(first, proc.SIGKILL)
@@ -355,7 +366,7 @@ describe("the guide's recipe #extended", function()
 			end)
 			for _, target in ipairs(targets) do
 				local port = redis.port_of(c, target.labels.member)
-				assert.matches("/scrape?target=redis%3A%2F%2F127.0.0.1%3A" .. port, target.scrapeUrl, 1, true)
+				assert.matches("/scrape?target=rediss%3A%2F%2F127.0.0.1%3A" .. port, target.scrapeUrl, 1, true)
 			end
 		end)
 	end

@@ -4,6 +4,7 @@ local Fleet = require "cluster.fleet"
 local examples = require "openapi.examples"
 local harness = require "cluster.harness"
 local json = require "dkjson"
+local release = require "cluster.release"
 
 local FLAGS = { "--own-partitions", "off", "--max-moves", "0", "--dead-after-s", "3600" }
 
@@ -80,6 +81,65 @@ describe("the OpenAPI file", function()
 		assert.equal("application/yaml", response.headers["content-type"])
 		assert(response.body == harness.read("contrib/openapi.yaml"), "the served file differs")
 		c:leader():get("/ui/openapi.yaml", 404)
+	end)
+
+	local title = "generates a TypeScript client that compiles and runs #extended"
+	if not os.execute("test -d tests/node_modules") then return pending(title .. " (run npm ci --prefix tests)") end
+	harness.case(title, { nodes = 1, auth = "pw" }, function(c)
+		local port, sh = c:leader().http_port, require "cluster.shell"(c)
+		sh:ok("ln -s $OLDPWD/tests/node_modules . && cp $OLDPWD/tests/openapi/client.mts . && "
+			.. "node_modules/.bin/openapi-typescript $OLDPWD/contrib/openapi.yaml -o api.ts && "
+			.. "node_modules/typescript-7/bin/tsc --noEmit --strict --skipLibCheck --module nodenext client.mts")
+		assert.same({ status = "alive", labels = 0, partitions = 4, replicas = 2, more = true, holds = true, would = true,
+			code = "bad_field" }, (json.decode(sh:ok(("node client.mts http://127.0.0.1:%d admin:pw"):format(port)))))
+	end)
+
+	harness.case("has the server's routes, request fields and bounds #extended", { nodes = 2, auth = "pw" }, function(c)
+		-- The yaml command parses its input in chunks, and can fail where one ends.
+		local leader, api = c:leader(), json.decode(release.run("%s", [[node -p 'JSON.stringify(
+			require("./tests/node_modules/yaml").parse(fs.readFileSync("contrib/openapi.yaml", "utf8")))']]))
+		local node = c.nodes[1] == leader and c.nodes[2] or c.nodes[1]
+		local arguments, fields = { partition = "0", version = "1", kind = "placement" }, 0
+		local function rejects(method, path, body, field)
+			local r = node[method](node, path, body, 400, { ["X-Veena-Session"] = "id:0123456789abcdef" })
+			assert.same({ "bad_field", field }, { r.json.code, r.json.field }, path)
+			fields = fields + 1
+		end
+		node:post("/v1/topics", { name = "topic", schema = { type = "object" } }, 201)
+		for template, methods in pairs(api.paths) do
+			local path = template:gsub("{([%l_]+)}", function(name) return arguments[name] or name end)
+			for method, op in pairs(methods) do
+				if op.requestBody and op.operationId ~= "policy_try" then
+					local schema = api.components.schemas[op.requestBody.content["application/json"].schema["$ref"]:match("[^/]+$")]
+					for name, field in pairs(schema.properties or {}) do
+						if field.type then rejects(method, path, { [name] = field.type == "string" and 1 or "x" }, name) end
+					end
+				elseif method == "get" and not op.responses["200"].content["text/event-stream"] then
+					local r = node:get(path)
+					assert.not_equal("no_such_path", r.json and r.json.code)
+					assert(r.status ~= 200 or op.responses["200"].content[(r.headers["content-type"] or ""):match("[^;]*")], path)
+				end
+			end
+		end
+		for schema, request in pairs { topic_create = { "post", "/v1/topics", "new" },
+			settings_patch = { "patch", "/v1/settings" } } do
+			for name, field in pairs(api.components.schemas[schema].properties) do
+				for _, value in pairs { field.minimum and field.minimum - 1, field.maximum and field.maximum + 1 } do
+					rejects(request[1], request[2], { name = request[3], [name] = value }, name)
+				end
+			end
+		end
+		assert(fields > 100, "fields were skipped")
+	end)
+
+	it("does not validate a response with a wrong, missing or undeclared part #extended", function()
+		local out = release.run("! echo '%s' | node tests/openapi/validate.mjs /dev/stdin", json.encode {
+			{ request = "POST /v1/cluster/snapshot", status = 200, headers = { ["content-type"] = "application/json" } },
+			"", (require("mime").b64('{"index":"1","bytes":1,"extra":1}')),
+		})
+		for _, problem in ipairs { "/index must be integer", "property 'node'", "properties extra", "header X-Veena-Node" } do
+			assert.matches(problem, out, 1, true)
+		end
 	end)
 end)
 

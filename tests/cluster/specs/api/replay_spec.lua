@@ -4,7 +4,7 @@ local harness = require "cluster.harness"
 
 -- The number that stands for the log index in a planned response.
 local PLACEHOLDER = "9164837250918273641"
-local POLICY = "return { judge = function() end }"
+local POLICY = "return { rules = {} }"
 
 -- The routes that take a key, as a set of "METHOD /path/{name}".
 local function keyed_routes()
@@ -52,6 +52,16 @@ local function topics(twice)
 	twice("DELETE /v1/topics/{topic}/children/{child}", { "t", "child" })
 	twice("PUT /v1/topics/{topic}/schema/{version}", { "child", 1 }, ('{"const":%s}'):format(PLACEHOLDER))
 	twice("DELETE /v1/topics/{topic}", { "child" })
+end
+
+local function restarts(twice, node)
+	node:post("/v1/topics", { name = "jobs", stateless = true }, 201)
+	local worker = node:post("/v1/workers", { topics = { "jobs" } }, 201).json
+	local path, session = "/v1/workers/" .. worker.id, { ["X-Veena-Session"] = worker.id .. ":" .. worker.session }
+	node:post(path .. "/heartbeat", { version = 0 }, 200, session)
+	twice("POST /v1/topics/{topic}/restart", { "jobs" }, { partition = 1 })
+	node:delete("/v1/topics/jobs", 204)
+	node:delete(path, 204, session)
 end
 
 local function remotes(twice)
@@ -170,7 +180,7 @@ describe("a replay under an Idempotency-Key", function()
 		twice("PATCH /v1/settings", {}, { dead_after_s = 3600, failover_after_s = 3600 })
 		node:post("/v1/control/rebalance/pause", { reason = "keep the layout" }, 200)
 		for i = 1, 3 do register("b" .. i) end
-		for _, part in ipairs { topics, remotes, users, policies, moves, replicas, members } do
+		for _, part in ipairs { topics, restarts, remotes, users, policies, moves, replicas, members } do
 			part(twice, node, sessions, register)
 		end
 		twice("POST /v1/recovery/hold", {})

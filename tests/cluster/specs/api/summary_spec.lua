@@ -44,7 +44,10 @@ describe("summaries", function()
 		assert.same({ 9, 3, 1, 0 }, column(get("cluster/members").members, "replicas"))
 		assert.same({ 1 }, column(get("assignments?copying=true").assignments, "partition"))
 
-		local etag = node:get("/v1/topics?detail=true", 200).headers.etag
+		local etag = harness.eventually(10000, "the list is unchanged", function()
+			local tag = node:get("/v1/topics?detail=true", 200).headers.etag
+			return node:get("/v1/topics?detail=true", 304, { ["If-None-Match"] = tag }) and tag
+		end)
 		for _, id in ipairs { "b2", "b1" } do
 			brokers[id]:stop()
 		end
@@ -120,6 +123,7 @@ describe("summaries", function()
 		node:patch("/v1/settings", { max_partitions = 4096 }, 200)
 		for i = 1, 5 do node:post("/v1/topics", { name = "big" .. i, partitions = 4096 }, 201) end
 		assert.matches("run `veena simulate`", try({ simulate = { add = 0 } }, 400).error)
-		assert.equal("big5", get("topics?detail=true").next_page_token)
+		assert.equal("big1", get("topics?detail=true").next_page_token)
+		assert.equal("big2", get("topics?detail=true&page_token=big1").next_page_token)
 	end)
 end)

@@ -242,7 +242,7 @@ describe("an agent", function()
 
 	it("paces its load reports, repeats a lost replica report, and waits for a needed follower", function()
 		local text = release.run("%s run tests/cluster/programs/report_cases.lua", VEENA)
-		assert.equal(8, select(2, text:gsub("%f[%w]ok\t", "")), text)
+		assert.equal(7, select(2, text:gsub("%f[%w]ok\t", "")), text)
 	end)
 
 	local function follows_its_topics(c)

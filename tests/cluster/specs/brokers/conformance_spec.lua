@@ -63,7 +63,7 @@ end
 describe("the conformance tester", function()
 	harness.case("passes the Go example #go #extended", NO_CLUSTER, function(c)
 		expect_pass(c, EXAMPLE, { "register", "shutdown", "marker", "new-epoch", "truncate", "accuse", "freeze",
-			"inventory", "old-servers", "copy-rate", "paced-move", "unpaced" })
+			"inventory", "copy-rate", "paced-move", "unpaced" })
 	end)
 
 	harness.case("injects an adapter's live fault, which may fail", NO_CLUSTER, function(c)

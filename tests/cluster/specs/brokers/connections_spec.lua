@@ -5,7 +5,7 @@ local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 local http, proc = harness.http, harness.proc
 
-local SITUATIONS = { "/usr/bin/python3", "-B", "tests/connections/situations.py" }
+local SITUATIONS = { harness.python(), "-B", "tests/connections/situations.py" }
 local NETWORK = { "unshare", "--map-root-user", "--net", "sh", "-c",
 	'ip link set lo up && ip address add 192.0.2.1/24 dev lo && exec "$@"', "-" }
 
@@ -18,6 +18,9 @@ local FURTHER_VARIANTS = {
 	sends_no_write_twice_after_a_proxys_page = true,
 	keeps_its_addresses_while_dns_hangs = true,
 	trusts_an_intermediate_ca = true,
+	uses_the_proxy_in_all_proxy_in_upper_case = true,
+	bypasses_the_proxy_for_an_address = true,
+	bypasses_the_proxy_for_everything = true,
 	learns_only_as_a_member_over_http = true,
 	leaves_a_learned_address_after_overload = true,
 	repeats_a_waiting_heartbeat_without_learning = true,
@@ -48,6 +51,7 @@ describe("every client", function()
 
 	local function run(name, tags)
 		local clients = tags:find("members") and "lua,go,python,node" or "lua,go,python,node,command"
+		if tags:find("libraries") then clients = "go,python,node" end
 		local argv = append(append({}, tags:find("network") and NETWORK or {}), SITUATIONS)
 		append(argv, { c.dir, tags:find("python") and "python" or clients, name })
 		argv.out = ("%s/%s.log"):format(c.dir, name)
@@ -63,18 +67,6 @@ describe("every client", function()
 		else
 			it(title, function() run(name, tags) end)
 		end
-	end
-end)
-
-describe("a worker whose server was rolled back", function()
-	for _, row in ipairs { "lua unknown_field", "go unknown_field", "python unknown_field", "lua held_back",
-		"go held_back", "python held_back", "node unknown_field", "node held_back", "lua bad_field" } do
-		local client, code = row:match("(%S+) (%S+)")
-		harness.case(("omits what is rejected with %s, in %s #extended"):format(code, client), { nodes = 0 }, function(c)
-			local log = c.dir .. "/rollback.log"
-			local pid = c:spawn { "/usr/bin/python3", "-B", "tests/connections/rollback.py", c.dir, client, code, out = log }
-			assert.equal(0, proc.wait(pid, 60000), harness.read(log))
-		end)
 	end
 end)
 
@@ -136,9 +128,9 @@ describe("a server", function()
 		assert.same({ learning = { worker.id }, not_learning = { "old" }, unknown = {} },
 			follower:get("/v1/cluster/learning?consistency=leader", 200).json)
 
-		for _, command in ipairs { "health --without n1", "--json health --without n1", "servers add n1 --dry-run",
-			"servers remove n3 --dry-run" } do
-			local out = sh:ok("veena " .. command, "configured addresses: old")
+		for command, code in pairs { ["health --without n1"] = 0, ["--json health --without n1"] = 0,
+			["servers add n1 --dry-run"] = 0, ["servers remove n3 --dry-run"] = 1 } do
+			local out = sh:exits(code, "veena " .. command, "configured addresses: old")
 			assert(out:find("keep VEENA_URL current", 1, true) and not out:find(worker.id, 1, true), out)
 		end
 		assert.matches('"reasons":%[%]', sh:ok("veena --json health --without n1"):match('"without":(%b{})'))

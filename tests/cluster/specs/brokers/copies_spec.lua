@@ -12,8 +12,10 @@ local lines, rows = datanodes.lines, records.assignments
 local wait_progress = records.wait_progress
 
 describe("data nodes with copies", function()
-	-- A veenad owns partitions by default, and its own data node comes last: whoever copies from it waits, and says so.
-	harness.case("wait for the broker of a server that has none yet", { nodes = 1, alone = true }, function(c)
+	-- The server's own data node comes last: whoever copies from it waits, and says so.
+	harness.case("wait for the broker of a server that has none yet", {
+		nodes = 1, alone = true, flags = { "--own-partitions", "on" },
+	}, function(c)
 		post(c, "/v1/topics", { name = "single", partitions = 4 }, 201)
 		local fleet = Fleet.build(c, { datanodes = 2 })
 		post(c, "/v1/topics", { name = "orders", partitions = PARTITIONS, replicas = 3 }, 201)

@@ -162,7 +162,7 @@ describe("data nodes", function()
 			"--max-moves", tostring(MAX_MOVES) },
 	}, function(c)
 		local three, five = { "n1", "n2", "n3" }, { "n1", "n2", "n3", "n4", "n5" }
-		Fleet.build(c, { datanodes = three, topics = { { name = "orders", partitions = PARTITIONS } } })
+		Fleet.build(c, { datanodes = three, topics = { { name = "orders", partitions = PARTITIONS, replicas = 1 } } })
 		wait_balanced(c, three, 10000)
 
 		-- 3 -> 5, the leader killed while partitions move.

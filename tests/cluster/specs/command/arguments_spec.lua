@@ -115,7 +115,8 @@ describe("an argument", function()
 			local function log(x) return x end
 			local y = log(2)-log(1) --quiet
 			print(topic(("t "):gsub(" ", "")).name .. topics.get(("t "):gsub(" ", "")).name .. #topic"t":assignments{})
-			print(topic"t":alter{ partitions = 3 }.partitions, ({ dry_run = UNSET_SWITCH }).dry_run)]=])
+			OFF_SWITCH = nil
+			print(topic"t":alter{ partitions = 3 }.partitions, ({ dry_run = OFF_SWITCH }).dry_run)]=])
 		sh:ok("veena run script.lua 2>warnings", "tt3\n3\tnil")
 		piped(0, "topics list\n--output of the members\ntopics create u --dry-run\n--partitions are checked below")
 		assert.equal("next\n", piped(0, "x = io.read()\nnext\nprint(x)"))

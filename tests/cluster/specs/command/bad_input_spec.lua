@@ -28,9 +28,9 @@ describe("a printed command", function()
 end)
 
 describe("a file", function()
-	Fleet.case("that a server would refuse for its size is not read in full", SERVER, function(fleet)
+	Fleet.case("that is too large is not read in full", SERVER, function(fleet)
 		local sh = fleet.sh
-		sh:ok("veena topics create t && truncate -s 2G huge")
+		sh:ok("veena topics create t && truncate -s 2G huge && truncate -s 900M large")
 		local commands = {
 			["schemas put t huge"] = "huge is too large: a schema can have at most 256 KiB",
 			["schemas put t - </dev/zero"] = "standard input is too large: a schema can have at most 256 KiB",
@@ -38,12 +38,20 @@ describe("a file", function()
 			["policy push placement huge"] = "huge is too large: a policy can have at most 512 KiB",
 			["policy try admission --request @huge"] = "a request can have at most 1 MiB",
 			["remotes create r --url https://127.0.0.1:1 --username u --ca-file huge"] = "at most 64 KiB",
-			["load huge"] = "veena: out of memory;",
-			["simulate --from huge"] = "memory",
+			["load huge"] = "huge is too large: an input file can have at most 1 GiB",
+			["load - <huge"] = "standard input is too large: an input file can have at most 1 GiB",
+			["simulate --from huge"] = "huge is too large: an input file can have at most 1 GiB",
+			["load large"] = "veena: out of memory;",
+			["simulate --from large"] = "memory",
+			["load ."] = ". cannot be read",
 		}
 		for words, message in pairs(commands) do
 			assert.not_matches("internal", sh:exits(1, ("(ulimit -v 400000; veena %s)"):format(words), message))
 		end
+		sh:exits(2, "(ulimit -v 400000; veena run huge)", "huge is too large: a script can have at most 64 MiB")
+		sh:exits(2, "(ulimit -v 400000; veena run - </dev/zero)", "stdin is too large: a script can have at most 64 MiB")
+		sh:write("long.lua", ("-- padding\n"):rep(300000) .. 'print("the end")')
+		sh:ok("veena run long.lua && cat long.lua | veena run -", "the end\nthe end")
 		-- Only the schema itself counts towards its limit.
 		sh:write("padded.json", '\u{FEFF}{"type": "object"}' .. (" "):rep(900 * 1024))
 		sh:ok("veena schemas put t padded.json", "updated the schema of t")
@@ -74,7 +82,7 @@ end)
 describe("a message", function()
 	Fleet.case("names a position in the user's script, but none in veena's source", SERVER, function(fleet)
 		local sh = fleet.sh
-		assert.matches("^attempt to ", sh:exits(1, [[veena -e 'require("veena.format_bytes")({})']]))
+		assert.matches("^attempt to ", sh:exits(1, [[veena -e 'require("veena.spec.format_bytes")({})']]))
 		local refusal = fleet.node:post("/v1/policies/rebalance/try", { source = "", lib = { a = 1 } }, 400).json
 		assert.matches("^lib must map ", refusal.error)
 		sh:ok("mkdir lua")

@@ -65,6 +65,7 @@ describe("the command", function()
 		url = bad_node(c, "gateway")
 		sh:exits(4, ("veena --url %s,$N1 topics create x"):format(url), "a proxy returned HTTP 504")
 		assert.equal("", sh:ok(("veena --url %s,$N1 topics -q"):format(url)))
+		sh:exits(1, ("veena --url %s topics"):format((bad_node(c, "asks_for_a_login"))), "it returned HTTP 401")
 		sh:ok(("no_proxy= NO_PROXY= http_proxy=%s ALL_PROXY=%s veena status"):format(url, url), "leader")
 		sh:ok([[veena -e 'for host, expected in pairs{ ["127.9.0.1"] = true, LOCALHOST = true, ["[::1]"] = true,
 			["127.0.0.1.example"] = false, ["localhost@a.example"] = false, notlocalhost = false } do
@@ -79,5 +80,13 @@ describe("the command", function()
 		for _, password in ipairs { "hid/den", "hid,den", "12/hid" } do
 			assert.is_nil(sh:exits(2, ("veena status --url http://localhost:%s@%s"):format(password, url), "%2F"):find("hid"))
 		end
+	end)
+
+	harness.case("names a server that is too old for it, and no other", { nodes = 1 }, function(c)
+		local sh, url = shell(c), bad_node(c, "old_release")
+		for _, words in ipairs { "simulate --since 1h", "members get b1", "health" } do
+			sh:exits(1, ("veena --url %s %s"):format(url, words), "n1 runs 0.4.0, and this command needs 0.8.0 or later")
+		end
+		sh:exits(1, "veena settings set nonsense=1", "nonsense: unknown field")
 	end)
 end)

@@ -80,6 +80,7 @@ describe("command", function()
 		assert.matches("%-%-keep%-s.*%-%-redis%-users", (select(2, veena("agent contrib/redis/redis.lua --help"))))
 		refuses(2, at .. "topics create x --partitions 3.5", "whole number")
 		refuses(2, at .. "topics alter orders", "nothing to change")
+		refuses(1, at .. "topics alter orders --partitions 0", "must be greater than the current count")
 		-- The page and the help name the bounds that are in force.
 		assert.equal(0, (veena(at .. "topics create few --partitions 1")))
 		local most = select(3, veena(at .. "topics create many --partitions 999")):match("must be at most (%d+)")
@@ -88,14 +89,14 @@ describe("command", function()
 		code, out = veena(at .. "topics delete orders --dry-run")
 		assert(code == 0 and out == "deleting topic orders would succeed\n", out)
 		code, out = veena(at .. "topics delete nope --dry-run")
-		assert(code == 0 and out:find("would be refused: topic not found (topic_not_found)", 1, true), out)
+		assert(code == 1 and out:find("would be refused: topic not found (topic_not_found)", 1, true), out)
 		code, out = veena(at .. "--yes topics delete orders")
 		assert(code == 0 and out == "deleted orders\n", out)
 	end)
 
 	-- The verbs about members; what destroys needs --yes, and a dry run needs nothing.
 	harness.case("cordons, labels, drains and gives up members", {
-		nodes = 1, flags = { "--max-moves", "0", "--dead-after-s", "3600" },
+		nodes = 1, flags = { "--max-moves", "0", "--dead-after-s", "3600", "--own-partitions", "on" },
 	}, function(c)
 		local node = c:leader()
 		local at = "--url " .. url_of(node) .. " "
@@ -115,7 +116,8 @@ describe("command", function()
 		says("--yes decommission b1", "b1 is draining")
 		says("members decommission b1 --cancel", "b1 is no longer draining")
 		refuses(1, at .. "--yes decommission n1", "below_min_voters")
-		says("decommission n1 --dry-run", "below_min_voters")
+		local code, out = veena(at .. "decommission n1 --dry-run")
+		assert(code == 1 and out:find("below_min_voters", 1, true), out)
 		refuses(1, at .. "members lost b1", "member_alive")
 		fleet.brokers.b1:stop()
 		refuses(1, at .. "members lost b1", "data_loss", "`--accept-data-loss`")
@@ -320,7 +322,7 @@ describe("command", function()
 			.. [[--replica-lag 7 --min-in-sync 2 --schema '{"type": "object"}']])
 		does("topics create copy --parent orders --fanout-delay-ms 60000")
 		does("topics create unleased --replicas 2 --write-without-lease true")
-		does("topics create jobs --stateless")
+		does("topics create jobs --stateless --stopped true")
 		node:post("/v1/remotes", { name = "eu", url = "https://eu.example.com", username = "repl",
 			password = "correct horse battery staple" }, 201)
 		does("children attach orders far --remote eu --remote-topic there --lanes 2 --delay-ms 1000")
@@ -380,7 +382,7 @@ describe("command", function()
 		veena(at .. "moves set a/0 " .. (c:leader():get("/v1/topics/a/partitions/0", 200).json.owner_id == "n1"
 			and "n2" or "n1"))
 		code, out = veena(at .. "--yes moves abort --all")
-		assert(code == 0 and out:find("aborted 1 moves", 1, true), out)
+		assert(code == 0 and out:find("aborted 1 move\n", 1, true), out)
 	end)
 
 	-- The verbs about servers, leader and log: what they print, and how they refuse.
@@ -396,7 +398,7 @@ describe("command", function()
 		local dry = assert(io.popen(VEENA .. " " .. at .. "servers add n3 127.0.0.1:1 --dry-run"))
 		refuses(1, at .. "servers add n2 127.0.0.1:1", "no veenad responds at 127.0.0.1:1", "target_not_alive")
 		out = dry:read("a")
-		assert(dry:close() and out:match("^adding n3 would be refused: .*%(target_not_alive%)\n$"), out)
+		assert(select(3, dry:close()) == 1 and out:match("^adding n3 would be refused: .*%(target_not_alive%)\n$"), out)
 		refuses(1, at .. "servers add n2 nonsense", "cluster_addr", "bad_field")
 		refuses(1, at .. "servers add n2", "no address", "member_not_found")
 		code, out = veena(at .. "servers add n1 --dry-run")
@@ -469,7 +471,7 @@ describe("command", function()
 
 	-- What `help jobs` says is typed, in its order, on a cluster with a broker b7 that has topics, and a server that dies.
 	harness.case("does the jobs of an operator by the words of its help", { joiners = 1,
-		flags = { "--member-heartbeat-ms", "500", "--max-moves", "0" } }, function(c)
+		flags = { "--member-heartbeat-ms", "500", "--max-moves", "0", "--own-partitions", "on" } }, function(c)
 		local url, path = url_of(c.nodes[1]), shell_out("readlink -f " .. VEENA):gsub("\n", "")
 		harness.eventually(10000, "three members", function()
 			return #c.nodes[1]:get("/v1/cluster/members", 200).json.members == 3
@@ -604,8 +606,8 @@ describe("command", function()
 	-- Each verb has an example that its own options accept, also as a call in Lua, and a place in the manual.
 	it("has examples that are right, and a manual", function()
 		local chunks = from_inside([[
-			local help = require "veena.help"
-			for _, verb in ipairs(require "veena.verbs".all()) do
+			local help = require "veena.shell.help"
+			for _, verb in ipairs(require "veena.shell.verbs".all()) do
 				print(verb.name .. "=" .. (help.chunk(verb.example) or ""))
 			end]])
 		local manual = shell_out(VEENA .. " run src/cli/man.lua veena")
@@ -627,7 +629,7 @@ describe("command", function()
 	it("begins its help with ten valid commands", function()
 		local count = 0
 		for command in select(2, veena("--help")):match("^usage[^\n]*\n\nStart with these(.-\n)\n"):gmatch("\n  (.-)  ") do
-			assert.matches("^[%l.]+%(", from_inside(('print(require "veena.help".chunk("veena %s"))'):format(command)))
+			assert.matches("^[%l.]+%(", from_inside(('print(require "veena.shell.help".chunk("veena %s"))'):format(command)))
 			count = count + 1
 		end
 		assert.equal(10, count)

@@ -14,9 +14,7 @@ local function run(fleet, code)
 end
 
 describe("the REPL", function()
-	Fleet.case("warns a script once of a name that was never set", BROKERS, function(fleet)
-		assert.equal("2\n2\n", run(fleet, "off = nil\nfor _ = 1, 2 do print(#topics{ label = wnated or off }) end"))
-		assert.equal("warning: chunk.lua:2: wnated was never set, so it is nil\n", fleet.sh:ok("cat errors"))
+	Fleet.case("warns a script of an empty list as an argument", BROKERS, function(fleet)
 		fleet.sh:ok([[veena -e 'assignments(topics{ prefix = "zz" })']], "argument 1 is an empty list")
 	end)
 
@@ -31,7 +29,7 @@ describe("the REPL", function()
 				local count = 0
 				for i in ipairs(result) do count = i end
 				assert(count > 0 and count == #result, name)
-				assert(not result[name] or #json.decode(json.encode(result))[name] == count, name)
+				assert(not rawget(result, name) or #json.decode(json.encode(result))[name] == count, name)
 			end]])
 	end)
 
@@ -86,7 +84,7 @@ describe("the command", function()
 		assert.equal(sh:ok("veena decisions -q"), sh:ok("veena decisions --since 1h -q"))
 		assert.equal(sh:ok("veena simulate --restart b1 --downtime 120 --wait 60"),
 			sh:ok("veena simulate --restart b1 --downtime 2m --wait 1m"))
-		sh:ok("veena control pause rebalance test --for 30m && veena topics alter web --retention 2d")
+		sh:ok("veena control pause rebalance test --for 30m && veena --yes topics alter web --retention 2d")
 		assert.equal(2 * 86400000, fleet.node:get("/v1/topics/web", 200).json.retention_ms)
 		sh:exits(2, "veena topics alter web --retention 3600", "needs a unit")
 		sh:ok("veena init cluster n1 --days 90d")

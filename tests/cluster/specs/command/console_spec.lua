@@ -100,7 +100,7 @@ describe("the console", function()
 			end
 			s:run("m = members()\nlocal first_topic = topics()[1]\nfunction create() topics.create('new') end")
 			for typed, rest in pairs {
-				["status().applied"] = "_index", ["print(status().members.dra"] = "ining", ["m[1].tags.r"] = "ack",
+				["status().applied_"] = "index", ["print(status().members.dra"] = "ining", ["m[1].tags.r"] = "ack",
 				["m[#m].vo"] = "ter", ["first_t"] = "opic", ["first_topic:assignments()[1].lea"] = "der",
 				['assignments"orders"[1].condition.s'] = "tate", ['member("b1").statu'] = "s",
 				["cluster():lack"] = "ing", ['topics.alter("orders", { dry'] = "_run", ['moves.set("orders/0", "b'] = "1",
@@ -165,7 +165,7 @@ describe("the guide to the REPL", function()
 			.. "--labels team=web && veena topics create views --replicas 3 --labels team=web")
 		sh:ok("touch b3.off && kill $(<b3.pid)")
 		local program = ("PATH=%s:$PATH %sveena --url 127.0.0.1:%d"):format(c.dir, BIN, c.nodes[1].http_port)
-		with_screen(c, 120, 60, function(s)
+		with_screen(c, 240, 60, function(s) -- wide enough that no "waiting" line wraps
 			for i = 1, #tasks do
 				harness.eventually(10000, tasks[i].shown, function()
 					local printed = s:run(tasks[i].input)

@@ -56,9 +56,9 @@ describe("the command", function()
 		prints("string\n", field("policy show drain", "type(d.output)"))
 
 		sh:write("lines", "\u{FEFF}topics create foo --partitions 3\r\n\ntopics rm 'foo' --dry-run\n"
-			.. 'decommission "n1" --dry-run\ntopics -q --prefix f\n#topics:list{ prefix = "f" }\nuser = 5\nuser\nstatus\n')
-		assert.matches("^created foo.*\ndeleting topic foo would.*\ndecommissioning n1 would.*\nfoo\n1\n5\nnode +n1\n",
-			sh:ok("veena repl <lines"))
+			.. 'topics -q --prefix f\n#topics:list{ prefix = "f" }\nuser = 5\nuser\nstatus\ndecommission "n1" --dry-run\n')
+		assert.matches("^created foo.*\ndeleting topic foo would.*\nfoo\n1\n5\nnode +n1\n.*\ndecommissioning n1 would be ref",
+			sh:exits(1, "veena repl <lines"))
 		prints(sh:ok("veena topics && veena topics get pay"), [[veena -e 'topics(), topic"pay"']])
 		prints("pay\n", [[. <(veena completion bash); complete -p veena | grep -q 'o default' &&
 			COMP_WORDS=(veena --url $N1 topic rm p) && COMP_CWORD=5 && VEENA_URL= _veena && echo ${COMPREPLY[@]} ]])
@@ -71,7 +71,6 @@ describe("the command", function()
 		sh:ok(([[echo '{"title":"%s"}' | veena schemas put odd -]]):format(odd))
 		c:leader():put("/v1/policies/admission", { source = source }, 200)
 		sh:write("lines", [[
-			topics delete odd --dry-run
 			topic"odd".labels
 			schemas get odd
 			dump
@@ -80,7 +79,7 @@ describe("the command", function()
 			policy show admission
 			policy diff admission /dev/null
 			error(topic"odd".labels.z)]])
-		local out = sh:exits(1, on_terminal("veena repl <lines"))
+		local out = sh:exits(1, on_terminal("echo topics delete odd --dry-run | veena repl; veena repl <lines"))
 		assert.is_nil(out:find("[\27\x80-\xff]"), out)
 		assert.equal(10, select(2, out:gsub("A\\[^Z]+31m\\[^Z]+Z", "")), out)
 		assert.equal(source, sh:ok("veena policy show admission"))

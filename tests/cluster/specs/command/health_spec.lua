@@ -108,11 +108,7 @@ describe("health", function()
 		follower.program = nil
 		follower:start()
 		health(c, 0, "can be stopped now", "--wait", "--without", leader.id, "--url", "127.0.0.1:" .. follower.http_port)
-		if release.format == 1 then
-			assert.equal(harness.http.null, wait_reason(follower, "server_unknown", leader.id).partitions.under_replicated)
-		else
-			health(c, 0, "0 under-replicated", "--wait", "--url", "127.0.0.1:" .. follower.http_port)
-		end
+		health(c, 0, "0 under-replicated", "--wait", "--url", "127.0.0.1:" .. follower.http_port)
 		assert.is_nil(leader:log():find("peer.bad_frame", 1, true))
 	end)
 end)

@@ -55,7 +55,7 @@ describe("a question", function()
 			fleet.node:get("/v1/topics/a", 404)
 			fleet.node:get("/v1/topics/b", 404)
 
-			terminal:paste(("veena\n%s\nprint(6 * 7)\n"):format(LOCK_OUT), true)
+			terminal:paste(("veena\n%s\nyes\nprint(6 * 7)\n"):format(LOCK_OUT), true)
 			terminal:wait("\n42\n", 30000)
 			assert.equal("observe", action_of(fleet))
 		end)

@@ -24,7 +24,7 @@ describe("a repeated command", function()
 		local follower, owner = leader == "b1" and "b2" or "b1", node:get("/v1/topics/one/partitions/0", 200).json.owner_id
 		local changes = { "topics alter t --partitions 4 --retention-ms 2d --labels a=b,c --replicas 2",
 			"leader t/0 " .. follower, "children attach one audit --delay-ms 5" }
-		for _, line in ipairs(changes) do assert.not_matches("nothing", sh:ok("veena " .. line)) end
+		for _, line in ipairs(changes) do assert.not_matches("nothing", sh:ok("veena --yes " .. line)) end
 
 		local before = sh:ok("veena log")
 		for _, line in ipairs { "topics alter t --partitions 4", "decommission gone --wait", "members decommission gone",

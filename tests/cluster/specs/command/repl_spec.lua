@@ -86,7 +86,7 @@ describe("the REPL", function()
 			s:line("topic\"none\"")
 			s:wait("topic not found (topic_not_found)")
 			s:line("topicz()")
-			s:wait("no function topicz; help() lists them")
+			s:wait("topicz was never set; did you mean topic?")
 			s:line("topics{ label = wnated }")
 			s:wait("wnated was never set")
 			-- a list within a record is a table of its own
@@ -212,8 +212,8 @@ describe("the REPL", function()
 				c.dir, VEENA, url, c.dir)))
 		end
 		for chunk, want in pairs { ["status().role"] = "leader", ['#assignments"a"'] = "3", ["servers()[1].id"] = "n1",
-			['why"a/0".partitions[1].state'] = "placed", ['topics.alter("a", { retention_ms = 3600000 }).retention_ms'] =
-			"altered a\n3600000" } do
+			['why"a/0".partitions[1].state'] = "placed", ['topics.alter("a", { retention_ms = "30d" }).retention_ms'] =
+			"altered a\n2592000000" } do
 			assert.are.equal(want .. "\n", shell(("%s --url %s -e '%s'"):format(VEENA, url, chunk)))
 		end
 		-- A script says itself what it prints.

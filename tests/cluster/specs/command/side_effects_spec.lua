@@ -1,8 +1,8 @@
--- A change that locks members out or moves replicas shows that first. A person is asked, and a script is not.
+-- A change that locks members out or moves replicas shows that first. A lockout always needs consent, and only
+-- a person is asked about moves.
 
 local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
-local release = require "cluster.release"
 local screen = require "cluster.screen"
 
 local SERVER = { nodes = 1, alone = true, auth = "secret-password", flags = { "--own-partitions", "off" } }
@@ -54,20 +54,23 @@ describe("a change of credentials", function()
 			assert.not_matches("warning", sh:ok("veena users grant fleet --dry-run " .. words))
 		end
 		sh:exits(1, "veena users grant fleet --grant nonsense --dry-run", "bad_field")
-		sh:ok("veena tokens revoke 0123456789abcdef --dry-run", "would be refused")
+		sh:exits(1, "veena tokens revoke 0123456789abcdef --dry-run", "would be refused")
 		assert.equal(before, sh:ok("veena log"))
 
 		sh:ok("veena tokens create fleet >token; veena tokens revoke $(cat token) --dry-run", "would succeed")
 		sh:ok("veena tokens", "active")
-		assert.equal("fleet now has: work:jobs\n", sh:ok("veena users grant fleet --grant work:jobs 2>errors"))
+		sh:exits(2, "veena users grant fleet --grant work:jobs", "1 live broker (b9) can no longer log in")
+		sh:exits(2, "echo new | veena users passwd fleet --user-password-stdin", both)
+		assert.equal("fleet now has: work:jobs\n", sh:ok("veena --yes users grant fleet --grant work:jobs 2>errors"))
 		sh:ok("cat errors", "1 live broker (b9) can no longer log in")
-		-- A user who may not list the logins can still change the password.
-		assert.equal("changed the password of fleet\n",
-			sh:ok("echo new | VEENA_USER=fleet VEENA_PASSWORD=pw veena users passwd fleet --user-password-stdin "
-				.. "&& echo pw | veena users passwd fleet --user-password-stdin >/dev/null 2>&1"))
+		-- This user may not list the members.
+		local own_change = "echo new | VEENA_USER=fleet VEENA_PASSWORD=pw veena users passwd fleet --user-password-stdin"
+		sh:exits(2, own_change, "2 live members (b9, ")
+		assert.equal("changed the password of fleet\n", sh:ok(own_change .. " --yes 2>/dev/null "
+			.. "&& echo pw | veena --yes users passwd fleet --user-password-stdin >/dev/null 2>&1"))
 	end)
 
-	Fleet.case("is reviewed in a load too, where only a person is asked", { servers = SERVER, timeouts = false },
+	Fleet.case("is reviewed in a load too", { servers = SERVER, timeouts = false },
 		function(fleet, c)
 		local sh = fleet.sh
 		local warning = ("1 live broker (b9) and 1 live worker (%s) can no longer log in"):format(add_logins(fleet).id)
@@ -89,10 +92,13 @@ describe("a change of credentials", function()
 			terminal:wait("end: 1", 30000)
 			assert.equal("member", first_action())
 
-			-- The second line is already waiting on the terminal, and must reach the shell.
-			terminal:paste('clear; veena load --all observe.jsonl\necho "next $((1 + 1))"\n', true)
+			-- The second line is already waiting on the terminal, and must not count as consent.
+			terminal:paste('clear; veena load --all observe.jsonl\nyq lost\necho "next $((1 + 1))"\n', true)
 			terminal:wait("next 2", 30000)
 			assert.matches(warning, terminal:text(), 1, true)
+			sh:exits(2, "veena load --all observe.jsonl", warning)
+			assert.equal("member", first_action())
+			sh:ok("veena --yes load --all observe.jsonl", warning)
 			assert.equal("observe", first_action())
 		end, "", ("bash --rcfile %s/rc"):format(c.dir))
 	end)
@@ -136,7 +142,7 @@ describe("a change that moves replicas", function()
 		sh:ok("veena settings set site_tag=zone --dry-run", "this change moves")
 		sh:ok("veena members cordon b1 --dry-run", "another leader")
 		sh:ok("veena control pause rebalance why --abort-moves --dry-run", "no move starts")
-		sh:ok("veena members label nobody a=b --dry-run", "would be refused")
+		sh:exits(1, "veena members label nobody a=b --dry-run", "would be refused")
 		for _, line in ipairs { "members label b1 retired=no", "topics alter t --labels tier=hot",
 			"settings set site_tag= max_moves=3", "control resume liveness" } do
 			assert.matches("^[^\n]* would succeed\n$", sh:ok("veena " .. line .. " --dry-run"))
@@ -170,10 +176,10 @@ describe("a change that moves replicas", function()
 		assert.equal("ending the maintenance of b1 would succeed\n", sh:ok("veena members maintenance stop b1 --dry-run"))
 		sh:ok("veena topics alter t --replicas 3 --dry-run", "copies data to new replicas, 12 in all")
 		assert.equal('{"dry_run":true,"would":true,"intents":[{"op":"alter","topic":"t","partitions":12}],"reasons":[],'
-			.. '"effects":[{"code":"deletes_data","message":"this change deletes replicas, 12 in all"}]}\n',
+			.. '"effects":[{"code":"deletes_data","message":"this change deletes replicas of t, 12 in all"}]}\n',
 			sh:ok("veena --json topics alter t --replicas 1 --dry-run 2>/dev/null"))
-		sh:ok("veena -e 'topic\"t\":alter{ replicas = 1, dry_run = true }'", "deletes replicas, 12 in all")
-		sh:ok("veena topics alter t --retention-ms 1h --dry-run", "delete records older than 1h")
+		sh:ok("veena -e 'topic\"t\":alter{ replicas = 1, dry_run = true }'", "deletes replicas of t, 12 in all")
+		sh:ok("veena topics alter t --retention-ms 1h --dry-run", "delete the records of t that are older than 1h")
 		assert.equal("altering topic t would succeed\n", sh:ok("veena topics alter t --retention-ms 30d --dry-run"))
 		assert.equal(before, sh:ok(read_changes))
 		assert.equal("b2 is no longer draining\n", sh:ok("veena decommission b2 --cancel"))
@@ -185,8 +191,9 @@ describe("a change that moves replicas", function()
 		fleet:wait("b1 is down", function()
 			return not fleet.node:get("/v1/cluster/maintenance", 200).json.members[1].up
 		end)
+		sh:ok("veena policy set rebalance replace_dead_after_s=0")
 		assert.not_matches("this change moves", sh:ok("veena members maintenance stop b1 --dry-run"))
-		sh:ok("veena policy set rebalance replace_dead_after_s=30m")
+		sh:ok("veena policy set rebalance replace_dead_after_s=")
 		sh:ok("veena members maintenance stop b1 --dry-run", " 6 replicas once the rebalance resumes")
 		assert.equal("maintenance ended: b1\n", sh:ok("veena members maintenance stop b1 2>errors"))
 		sh:ok("cat errors", " 6 replicas once the rebalance resumes")
@@ -243,7 +250,8 @@ describe("a change that moves replicas", function()
 		end
 		fleet:add_broker("b5", { tags = { rack = "e" } })
 		assert.equal("b5", try({ resume = "rebalance" }).moves[1].to)
-		assert.same({ moves = {}, move_count = 0, leader_changes = 0, complete = true }, try { resume = "liveness" })
+		assert.same({ moves = {}, move_count = 0, leader_changes = 0, complete = true, effects = {} },
+			try { resume = "liveness" })
 		assert.equal(0, try({ cordoned = { b5 = true } }).move_count)
 		fleet.node:patch("/v1/cluster/members/b5", { placeable = false }, 200)
 		assert.equal("b5", try({ cordoned = { b5 = false } }).moves[1].to)
@@ -276,7 +284,9 @@ describe("the question about a side effect", function()
 			local count = 0
 			local function start(line)
 				count = count + 1
-				terminal:line(("clear; %s; echo \"end %d: $?\""):format(line, count))
+				terminal:line("clear")
+				terminal:wait_for_only("$", 30000) -- The last question must be gone before the next is awaited.
+				terminal:line(("%s; echo \"end %d: $?\""):format(line, count))
 			end
 			local function finish(status)
 				terminal:wait(("end %d: %d"):format(count, status), 30000)
@@ -331,39 +341,5 @@ describe("the question about a side effect", function()
 			end
 			assert.same({}, fleet.node:get("/v1/topics/t", 200).json.labels)
 		end, "", ("bash --rcfile %s/rc"):format(c.dir))
-	end)
-end)
-
-describe("a dry run on a release that cannot validate it", function()
-	if not release.pre_rules_tree then return pending(release.missing) end
-
-	harness.case("changes nothing, also through a newer follower #extended", { start = false, auth = SERVER.auth,
-		steady = true, flags = SERVER.flags }, function(c)
-		local new, old = c.nodes[1], c.nodes[2]
-		old.program = release.pre_rules_tree .. "/build/veenad"
-		c.nodes[3].program = old.program
-		c:start()
-		harness.eventually(30000, "an old server leads", function()
-			new:post("/v1/cluster/leader", { to = old.id })
-			return c:leader() == old
-		end)
-		local fleet = Fleet.build(c, { node = old, timeouts = false, paused = FLEET.paused, brokers = 4,
-			broker = FLEET.broker, topics = FLEET.topics })
-		local sh = fleet.sh
-		old:post("/v1/users", { username = "ann", password = "pw", grants = { { action = "observe" } } }, 201)
-		sh:ok("veena tokens create ann >token")
-		local read_state = "veena --url $N2 log"
-		local before = sh:ok(read_state)
-		for _, url in ipairs { "$N1", "$N2" } do
-			for _, line in ipairs { "users grant ann --none", "users grant ann --remove --grant observe", "users passwd ann",
-				"tokens revoke $(cat token)", "members label b1 a=b", "members cordon b1", "members uncordon b1",
-				"control pause liveness why", "control resume rebalance", "settings set max_moves=1",
-				"members maintenance stop b1", "decommission b1 --cancel" } do
-				sh:ok(("veena --url %s %s --dry-run"):format(url, line), "nothing was changed")
-			end
-			sh:ok(("veena --url %s settings set site_tag=zone --dry-run"):format(url), "this change moves")
-		end
-		assert.equal(old, c:leader())
-		assert.equal(before, sh:ok(read_state))
 	end)
 end)

@@ -32,7 +32,7 @@ describe("the REPL", function()
 			'return "nil" end)()'))
 	end)
 
-	harness.case("reads other printed names at the prompt, and notes a slip", ONE, function(c)
+	harness.case("reads other columns at the prompt, and notes a slip", ONE, function(c)
 		shell(c):ok("veena topics create orders")
 		with_screen(c, 120, 40, function(s)
 			assert.matches("^127%.0%.0%.1:%d+$", s:run('route("orders", "k").address'))
@@ -46,7 +46,7 @@ describe("the REPL", function()
 		end)
 	end)
 
-	harness.case("notes a field without a value, a comparison that never holds, and a change of a copy", ONE, function(c)
+	harness.case("notes a comparison that never holds, and a change of a copy", ONE, function(c)
 		shell(c):ok("veena topics create orders")
 		Fleet.build(c):add_broker("b1", { tags = { rack = "a", gen = "2" } })
 		with_screen(c, 400, 40, function(s)
@@ -55,13 +55,13 @@ describe("the REPL", function()
 			end
 			s:run('wanted, is_bad = "down", { down = true }')
 			for condition, note in pairs {
-				["not m.alive"] = "`m.alive` was always nil; `m` has the fields .*, site, state, status",
-				['m.rack ~= "a"'] = "`m.rack` was always nil",
-				["(m.leeders or 0) > 1"] = "`m.leeders` was always nil",
+				["not m.alive"] = "no member record has the field `alive`; the fields are .*, site, state, status",
+				['m.rack ~= "a"'] = "did you mean `tags.rack`%?$",
+				["(m.leeders or 0) > 1"] = "did you mean `leaders`%?$",
 				['m.state == "dead"'] = '`m.state` was never "dead"; it was "up"$',
 				['m.placeable == "yes"'] = 'was never "yes"; it is a boolean',
 				["m.tags and m.tags.gen == 2"] = '`m.tags.gen` was never 2; it is a string, such as "2"$',
-				['m == "b1"'] = '`m` was never "b1"; it is a table that has the fields ',
+				['m == "b1"'] = '`m` was never "b1"; it is a table, ',
 				["#m.site > 1"] = "`m.site` was nil when the statement failed$",
 				["#m.site > #m.id"] = "`m.site` was nil when the statement failed$",
 				["m.status == wanted"] = '`m.status` was never "down"; it was "alive"$',
@@ -80,8 +80,8 @@ describe("the REPL", function()
 				assert.equal("", select_members(condition), condition)
 			end
 			assert.equal("", s:run("sum = {} sum.all = (sum.all or 0) + 1 sum.a, sum.b = 1, 2"))
-			assert.matches("it is a table that has the fields .*max_moves", s:run('settings.get"max_moves" == 4'))
-			assert.matches("`settings` is a function", s:run("settings.max_moves"))
+			assert.matches("it is a table, so compare one of its fields", s:run('settings.get"max_moves" == 4'))
+			assert.matches("settings is a function", s:run("settings.max_moves"))
 			assert.matches('`members{ site = "z" }` has no rows', s:run('for _ in ipairs(members{ site = "z" }) do end'))
 			assert.matches("is not replicated", s:run("for _ in ipairs(assignments()[1].replicas or {}) do end"))
 			s:run('t = topic"orders"')
@@ -104,15 +104,15 @@ describe("the REPL", function()
 		end)
 	end)
 
-	harness.case("lets a script keep its own value under the name of a column", ONE, function(c)
+	harness.case("gives a script the columns as fields, whatever its text", ONE, function(c)
 		local sh = shell(c)
 		sh:ok("veena topics create orders")
 		sh:write("count.lua", [[local m = member("n1")
 			m.leaders = (m.leaders or 0) + 1
-			if not m.address then m.address = "mine" end
+			m.address = "mine"
 			print(m.leaders, m.address, m.state)]])
-		assert.equal("1\tmine\tup\n", sh:ok("veena run count.lua 2>&1"))
-		assert.equal("1\n", sh:ok([[veena -e 'm = member("n1") m.leaders = (m.leaders or 0) + 1 return m.leaders']]))
+		assert.equal("4\tmine\tup\n", sh:ok("veena run count.lua 2>&1"))
+		assert.equal("4\n", sh:ok([[veena -e 'm = member("n1") m.leaders = (m.leaders or 0) + 1 return m.leaders']]))
 		assert.equal("3\n", sh:ok([[veena -e 'return member("n1").leaders or 0']]))
 		assert.equal("3\tup\n", sh:ok([[veena -e 'local row = {} local m = member("n1")
 			row.leaders = (row.leaders or 0) + m.leaders row.state = m.state or "?" print(row.leaders, row.state)']]))
@@ -193,11 +193,14 @@ describe("the command", function()
 		assert.matches("did you mean max_moves", sh:exits(2, "veena help max_move 2>&1"))
 	end)
 
-	harness.case("shows a limit that is off as off, on a terminal", ONE, function(c)
+	harness.case("shows a limit that is off as off, and takes back what it has shown", ONE, function(c)
 		local sh = shell(c)
 		assert.matches("replica_lag +off\n.*max_copy_rate +off\n", sh:ok("veena --style terminal settings"))
-		assert.matches("replica_lag +4096\n.*max_copy_rate +0\n", sh:ok("veena settings"))
-		assert.equal("4096\n", sh:ok("veena --style terminal settings get replica_lag"))
+		assert.matches("replica_lag +0\n.*max_copy_rate +0\n", sh:ok("veena settings"))
+		sh:ok([[veena settings set 'site_tag=""' && veena dump >before && veena settings set replica_lag=off]])
+		for _, name in ipairs { "replica_lag", "site_tag" } do
+			sh:ok(("veena settings set %s=$(veena settings get %s) && veena dump | cmp - before"):format(name, name))
+		end
 		assert.matches("replica_lag +4096\n", sh:ok("veena --style terminal settings set replica_lag=4096"))
 		assert.matches("replica_lag +off\n", sh:ok("veena --style terminal settings set replica_lag="))
 	end)

@@ -43,9 +43,15 @@ describe("a read", function()
 	harness.case("leaves a removed server", STEADY, function(c)
 		local leader, removed = c:leader(), c:follower()
 		leader:delete("/v1/cluster/servers/" .. removed.id, 204)
-		wait_for_header(removed, "the server is removed", function(h) return h["x-veena-stale"] end)
-		assert.matches("was removed", removed:get("/readyz", 503).json.error) -- It has not waited for a timeout.
-		check_reads_move_on(c, removed, leader)
+		removed:wait_said("node.removed")
+		harness.eventually(5000, "the server is not ready", function() return removed:get("/readyz").status == 503 end)
+		for _, path in ipairs { "/readyz", "/v1/topics", "/v1/cluster/backup", "/v1/watch?initial=true&allow_stale=true" } do
+			assert.matches("was removed", removed:get(path, 503).json.error)
+		end
+		leader:post("/v1/topics", { name = "late", partitions = 1, replicas = 1 }, 201)
+		local sh = shell_from(c, removed)
+		for _, line in ipairs(READS) do assert.not_matches("warning", sh:ok(line, "late")) end
+		assert.matches(removed.id, sh:ok("veena --json status"):match('"id":"(%w+)"'), 1, true)
 	end)
 
 	harness.case("leaves an isolated server", STEADY, function(c)
@@ -110,18 +116,18 @@ end)
 
 describe("a login that a stale server does not know", function()
 	harness.case("is tried at the other servers, by a write and a backup too",
-		{ steady = true, auth = "secret-password", flags = CLUSTER.flags }, function(c)
-		local leader, removed = c:leader(), c:follower()
-		leader:delete("/v1/cluster/servers/" .. removed.id, 204)
-		wait_for_header(removed, "the server is removed", function(h) return h["x-veena-stale"] end)
+		{ faults = true, steady = true, auth = "secret-password" }, function(c)
+		local leader, isolated = c:leader(), c:follower()
+		c:isolate(isolated, true)
+		wait_for_header(isolated, "the server knows that it is stale", function(h) return h["x-veena-stale"] end)
 		local token = leader:post("/v1/tokens", { username = "admin" }, 201).json.token
 		local function catch_up()
 			for _, node in ipairs(c.nodes) do
-				if node ~= removed then node:get("/v1/topics?consistency=strong", 200) end
+				if node ~= isolated then node:get("/v1/topics?consistency=strong", 200) end
 			end
 		end
 		catch_up()
-		local sh = shell_from(c, removed)
+		local sh = shell_from(c, isolated)
 		sh:write("token", token)
 		sh.variables = sh.variables .. " VEENA_TOKEN_FILE=token"
 		sh:ok("veena topics create new --partitions 5 --dry-run", "would")
@@ -134,7 +140,7 @@ describe("a login that a stale server does not know", function()
 		catch_up()
 		for _, line in ipairs { "veena topics create other", "veena backup file2" } do
 			sh:exits(1, line, "unauthenticated")
-			sh:exits(1, line .. " --url " .. url_of(removed), "unauthenticated")
+			sh:exits(1, line .. " --url " .. url_of(isolated), "unauthenticated")
 		end
 	end)
 end)

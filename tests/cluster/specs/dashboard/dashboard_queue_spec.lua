@@ -45,4 +45,25 @@ describe("the dashboard", function()
 			assert.same({}, b:complaints())
 		end)
 	end)
+
+	local jobs = { settings = { failover_after_s = 60 }, topics = { { name = "jobs", stateless = true, partitions = 1 } } }
+	Fleet.case("shows a shard's warm-up", jobs, function(fleet, c)
+		browser.with(c, function(b)
+			local page = setmetatable({ b = b }, Page)
+			local function wait_for(text)
+				fleet:wait("the page has " .. text, function() return page:texts("main")[1]:find(text, 1, true) end)
+			end
+			b:open(("http://127.0.0.1:%d/"):format(fleet.node.http_port))
+			page:go("moves", "Moves")
+			fleet:add_worker { "jobs" }
+			fleet:wait("even", 1)
+			local target = fleet:add_worker { "jobs" }
+			target:request("post", "/heartbeat", { warm_limit = 1 }, 200)
+			fleet.node:post("/v1/topics/jobs/partitions/0/move", { target = target.id }, 202)
+			wait_for("Warming up for")
+			page:go("topics/jobs/0", "jobs")
+			wait_for("has warmed it up")
+			assert.same({}, b:complaints())
+		end)
+	end)
 end)

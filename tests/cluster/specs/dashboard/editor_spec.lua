@@ -16,22 +16,12 @@ return require("shipped.layout").with{
 }
 ]]
 
-local function source_in(page, label)
-	return page.b:wait(label, [[const area = document.querySelector(`[aria-label="${arguments[0]}"]`);
-		return area?.closest(".CodeMirror")?.CodeMirror.getValue() ?? area?.value]], label)
-end
-
-local function marked_lines(page)
-	return page.b:run([[return [...document.querySelectorAll(".marked")]
-		.map((e) => e.parentNode.querySelector(".CodeMirror-linenumber").innerText)]])
-end
-
 local function open_template(page, kind)
 	page:go(("policies/%s?tab=source"):format(kind), "A template")
-	local template = source_in(page, "Source")
+	local template = page:source()
 	assert.matches(('require("shipped.%s").with{'):format(kind), template, 1, true)
 	assert.is_true(select(2, template:gsub("\n", "")) <= 15)
-	assert.equal(harness.read(("policies/%s.lua"):format(kind)), source_in(page, "Built-in source"))
+	assert.equal(harness.read(("policies/%s.lua"):format(kind)), page:source("Built-in source"))
 	page:inspect("editor-" .. kind)
 	return template
 end
@@ -40,13 +30,13 @@ local function mark_errors(page)
 	page:edit("--!veena 2\nlocal x = = 1\nreturn {}\n")
 	page:press("Run once")
 	page:sees("unexpected symbol", ".mark-text")
-	assert.same({ "2" }, marked_lines(page))
+	assert.same({ "2" }, page:marked_lines())
 	page:edit(FAILING)
 	page.b:wait("the mark goes with the edit", "return !document.querySelector('.marked, .mark-text')")
 	page:press("Apply")
 	page:sees("attempt to index a nil value", "dialog .bad")
 	page:close_dialog()
-	assert.same({ "5" }, marked_lines(page))
+	assert.same({ "5" }, page:marked_lines())
 	page:inspect("editor-error")
 	page:edit((FAILING:gsub("m.tags.disk:lower%(%)", "m.site_")))
 	page:press("Simulate")
@@ -55,15 +45,14 @@ end
 
 local function type_and_apply(page, node, template)
 	page:press("Discard")
-	harness.eventually(10000, "the template", function() return source_in(page, "Source") == template end)
+	harness.eventually(10000, "the template", function() return page:source() == template end)
 	-- The page renders again after each key, and the cursor must stay where it is.
 	page.b:run([[const editor = document.querySelector(".CodeMirror").CodeMirror; editor.focus(); editor.setCursor(1, 0)]])
 	page.b:type("-- one" .. browser.ENTER)
 	page.b:wait("the render", "return document.querySelector('main .apply .primary:enabled')?.innerText")
 	page.b:type("-- two" .. browser.ENTER .. browser.TAB)
 	assert.equal("Built-in source", page.b:run("return document.activeElement.ariaLabel"))
-	page:press("Apply")
-	page:sees("Brokers: 0 moves", "dialog")
+	page:review("Brokers: 0 moves", "Checked on")
 	page:inspect("editor-dialog")
 	assert.same({}, folder.versions(node))
 	assert.not_matches("warning", page:act("Change the layout policy", "run veena policy undo 1"):lower())
@@ -75,19 +64,16 @@ end
 local function review_liveness(page)
 	local template = open_template(page, "liveness")
 	page:edit(template .. "-- as it is\n")
-	page:press("Apply")
-	page:sees("Brokers: 0 moves", "dialog")
-	page:sees("Verdicts on b1. If silent: dead, after 12", "dialog")
-	page:sees("If slow: set_aside for 720 s", "dialog")
+	page:review("Brokers: 0 moves", "Verdicts on b1. If silent: dead, after 12", "If slow: set_aside for 720 s",
+		"Checked on")
 	assert.same({}, page:texts("dialog .warn"))
 	page:inspect("editor-verdicts")
 	page:close_dialog()
 	page:edit((template:gsub('"my_rule"', '"slow"'):gsub("  applies = .*", "  decide = function(_, _, evidence)\n" ..
 		"    return evidence.slow and evidence.slow.wait > 2 and nil\n  end,\n}\n")))
-	page:press("Apply")
-	page:sees("the liveness policy fails if b1 is slow", "dialog")
+	page:review("the liveness policy fails if b1 is slow")
 	page:close_dialog()
-	assert.same({ "7" }, marked_lines(page))
+	assert.same({ "7" }, page:marked_lines())
 	page:edit('--!veena 2\nreturn require("shipped.liveness").with{ name = "slow" }')
 	page:press("Apply")
 	page:sees("drops the built-in rule slow", "dialog .warn")
@@ -98,33 +84,24 @@ end
 
 local function review_rebalance(page)
 	page:edit((open_template(page, "rebalance"):gsub("return true", "return false")))
-	page:press("Apply")
-	page:sees("Brokers: 0 moves", "dialog")
+	page:review("Brokers: 0 moves", "Checked on")
 	assert.same({}, page:texts("dialog .warn"))
 	page:close_dialog()
 	page:press("Discard")
 end
 
-local function edit_without_codemirror(page)
+local function fail_to_load_codemirror(page)
 	page:go("policies/layout?tab=source", "layout.lua")
 	page.b:devtools("Network.enable", { maxTotalBufferSize = 0 })
 	page.b:devtools("Network.setBlockedURLs", { urls = { "*/codemirror.*" } })
 	page.b:ask("POST", "/refresh", "{}")
-	assert.matches("-- two", source_in(page, "Source"), 1, true)
-	assert.same({}, page:texts(".CodeMirror"))
-	page:edit(FAILING)
-	page:press("Run once")
-	page:sees("Line 5: attempt to index", ".mark-text")
-	page:inspect("editor-plain")
-	page:edit((FAILING:gsub(":lower%(%)", "")))
-	page:press("Apply")
-	page:act("Change the layout policy", "is active")
+	page:sees("The editor could not be loaded", "code-editor")
 end
 
 describe("the policy editor", function()
-	harness.case("is built without CodeMirror too", { nodes = 1, start = false }, function(c)
+	harness.case("names CodeMirror when the build lacks it", { nodes = 1, start = false }, function(c)
 		local make = "MAKEFLAGS= make -s -C %s B=$PWD CODEMIRROR=%s $PWD/gen/codemirror.js $PWD/gen/codemirror.css"
-		shell(c):ok(make:format(os.getenv("PWD"), "/absent") .. " && test -e gen/codemirror.js -a ! -s gen/codemirror.js")
+		shell(c):exits(2, make:format(os.getenv("PWD"), "/absent"), "install libjs-codemirror, or set CODEMIRROR")
 	end)
 
 	for _, name in ipairs { "chromium", "chromedriver" } do
@@ -134,7 +111,6 @@ describe("the policy editor", function()
 		local node = folder.setup(c)
 		local policy = node:get("/", 200).headers["content-security-policy"]
 		assert.matches("^default%-src 'none'; script%-src 'self'; style%-src 'self';", policy)
-		assert(node:get("/ui/codemirror.js", 200).body ~= "", "install libjs-codemirror, and build again")
 		browser.with(c, function(b)
 			local page = setmetatable({ b = b }, Page)
 			b:open(("http://%s@127.0.0.1:%d/"):format(c.credentials, node.http_port))
@@ -147,7 +123,7 @@ describe("the policy editor", function()
 			review_rebalance(page)
 			-- The failed requests were deliberate; a script error or a blocked source is not.
 			for _, message in ipairs(b:complaints()) do assert.matches("/v1/.*Failed to load resource", message) end
-			edit_without_codemirror(page)
+			fail_to_load_codemirror(page)
 		end)
 	end)
 end)

@@ -50,7 +50,7 @@ describe("the map", function()
 			local page = open_map(b, c:follower())
 			page:sees("Nothing to draw yet")
 			leader:post("/v1/topics", { name = "early", partitions = 2, stateless = true }, 201)
-			page:sees("2 partitions without a member. Explain early/0")
+			page:sees("2 shards without a worker. Explain early/0")
 			leader:delete("/v1/topics/early", 204)
 
 			local brokers = add_brokers(c, 9)

@@ -56,11 +56,14 @@ describe("contrib", function()
 				["lib/systemd/system/veenad@.service"] = 644, ["lib/sysusers.d/veena.conf"] = 644,
 				["lib/systemd/system/veena-servers.target"] = 644,
 				["lib/tmpfiles.d/veena.conf"] = 644, ["share/veena/policies/placement.lua"] = 644,
+				["share/doc/veena/alerts.yml"] = 644, ["share/doc/veena/grafana.json"] = 644,
+				["share/doc/veena/openapi.yaml"] = 644, ["share/doc/veena/CHANGELOG.md"] = 644,
 				["share/bash-completion/completions/veena"] = 644, ["share/zsh/site-functions/_veena"] = 644,
 			} do
 				assert.equal(mode .. "\n", run(("stat -c %%a %s/usr/%s"):format(dir, path)), path)
 				assert(#read(dir .. "/usr/" .. path) > 0, path .. " is empty")
 			end
+			assert.equal("", (run(("find %s -name '*.h' -o -name '*.mk'"):format(dir))), "a file of the build is installed")
 			for path in run(("find %s/usr/share -name '*.md'"):format(dir)):gmatch("[^\n]+") do
 				assert.same({}, require("docs.page").broken_links(path, read(path)), path)
 			end

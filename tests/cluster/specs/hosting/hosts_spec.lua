@@ -6,6 +6,7 @@ local unix = require "socket.unix"
 local proc = harness.proc
 
 local ALONE = { nodes = 1, alone = true, start = false }
+local NAMED = { start = false, auth = "dns password" }
 
 local function write(path, text) assert(assert(io.open(path, "wb")):write(text)):close() end
 
@@ -110,6 +111,60 @@ describe("a cluster", function()
 			assert_writable(c)
 		end
 		c:follower():stop()
+	end)
+
+	-- As in a rollout, n2 and n3 restart while their names do not resolve for each other. n1 leads, and resolves them.
+	local function restart_with_cached_names(c, hosts)
+		local first, mode = c.nodes[1], c.dir .. "/resolver"
+		local preload = "LD_PRELOAD=" .. assert(package.searchpath("resolver", package.cpath))
+		local function set_resolvers(state) write(mode, state .. " " .. table.concat(hosts, ",")) end
+		set_resolvers("up")
+		write(mode .. "-n1", harness.read(mode))
+		c.peers = c.peers:gsub("(n%d)@127%.0%.0%.1", "%1@%1.test")
+		for i, node in ipairs(c.nodes) do
+			node.env = { preload, "TEST_RESOLVER=" .. mode .. (node == first and "-n1" or "") }
+			node.flags = { "--allow-insecure", "--cluster", ("%s:%d"):format(hosts[i], node.cluster_port),
+				"--advertise-cluster", ("%s.test:%d"):format(node.id, node.cluster_port),
+				"--advertise-http", ("%s.test:%d"):format(node.id, node.http_port) }
+		end
+		c:start()
+		harness.eventually(10000, "n1 leads", function()
+			return c:leader() == first or not c:leader():post("/v1/cluster/leader", { to = "n1" })
+		end)
+		set_resolvers("fail")
+		for i = 2, 3 do
+			c.nodes[i]:stop()
+			c.nodes[i]:start():wait_ready()
+		end
+		return first, set_resolvers
+	end
+
+	harness.case("links two restarted servers through a third", NAMED, function(c)
+		restart_with_cached_names(c, { "127.0.0.1", "127.0.0.1", "127.0.0.1" }):stop()
+		table.remove(c.nodes, 1)
+		assert_writable(c)
+	end)
+
+	harness.case("keeps a stopping voter until the others are linked", NAMED, function(c)
+		-- Connections come from 127.0.0.1, where n2 and n3 do not listen.
+		local first, set_resolvers = restart_with_cached_names(c, { "127.0.0.1", "127.0.0.2", "127.0.0.3" })
+		first:signal(proc.SIGTERM)
+		first:wait_said("stop.waiting")
+		c.nodes[2]:post("/v1/topics", { name = "meanwhile" }, 201)
+		set_resolvers("up")
+		assert.equal(0, (first:wait_exit()))
+		assert.not_matches("stop.no_quorum", first:log(), 1, true)
+		table.remove(c.nodes, 1)
+		assert_writable(c)
+	end)
+
+	harness.case("does not delay a stop if the others are stopping too", NAMED, function(c)
+		local first = restart_with_cached_names(c, { "127.0.0.1", "127.0.0.2", "127.0.0.3" })
+		first:signal(proc.SIGTERM)
+		first:wait_said("stop.waiting")
+		c.nodes[2]:stop()
+		assert.equal(0, (first:wait_exit()))
+		assert.not_matches("stop.no_quorum", first:log(), 1, true)
 	end)
 
 	harness.case("survives a change of all addresses", { nodes = 1, joiners = 3 }, function(c)

@@ -75,11 +75,8 @@ describe("flags", function()
 		{ "an address without a port", { "--http", "127.0.0.1" }, { "http", "127.0.0.1" } },
 		{ "a port out of range", { "--http", "127.0.0.1:70000" }, { "http", "70000" } },
 		{ "an open address without auth", { "--http", "0.0.0.0:7942" }, { "auth", "--allow-insecure" } },
-		{ "a password file that is not there", { "--auth", "on", "--admin-password-file", "/nonexistent" },
-			{ "admin-password-file", "/nonexistent" } },
 		{ "an open cluster address with auth and no secret", { "--auth", "on", "--cluster", "0.0.0.0:7943" },
 			{ "cluster-secret-file" } },
-		{ "a configuration file that is not there", { "--config", "/nonexistent.lua" }, { "/nonexistent.lua" } },
 		{ "a word that is no flag", { "start" }, { "start" } },
 	}
 	for _, case in ipairs(cases) do
@@ -88,6 +85,21 @@ describe("flags", function()
 			assert.same({}, files(c.dir, "/n1/"))
 		end)
 	end
+
+	harness.case("may only be late, so the unit retries: an address, a name or a file", ONE_STOPPED, function(c)
+		local node = c.nodes[1]
+		refuses(node, 1, { "192.0.2.1:7942" }, { "--http", "192.0.2.1:7942", "--allow-insecure" })
+		refuses(node, 1, { "/nonexistent.lua" }, { "--config", "/nonexistent.lua" })
+		refuses(node, 1, { "/nonexistent" }, { "--policy-dir", "/nonexistent" })
+		refuses(node, 1, { "/nonexistent" }, { "--tls-cert", "/nonexistent", "--tls-key", "/nonexistent" })
+		local password = { "--auth", "on", "--admin-password-file", "/nonexistent" }
+		refuses(node, 1, { "admin-password-file", "/nonexistent" }, password)
+		refuses(node, 2, { "/nonexistent" }, { "--check-config", table.unpack(password) })
+		assert.same({}, files(c.dir, "/n1/"))
+		for _, unit in ipairs { "veenad", "veena-worker", "veena-redis" } do
+			assert.matches("\nStartLimitIntervalSec=0\n", harness.read(("contrib/systemd/%s@.service"):format(unit)))
+		end
+	end)
 
 	it("are refused in JSON where nobody sits at a terminal", function()
 		local pipe = assert(io.popen((os.getenv("VEENAD") or "build/veenad") .. " --heartbeat-ms 1 2>&1"))

@@ -92,7 +92,8 @@ timeout 300 example-broker serve $options --id bgo --addr 127.0.0.1:%%d --dir bg
 echo $! >brokers.pid
 timeout 300 veena $options run %s/contrib/datanode/datanode.lua --id blua --root blua >blua.log 2>&1 &
 echo $! >>brokers.pid
-until veena members get bgo && veena members get blua; do sleep 0.1; done]]):format(os.getenv("PWD"))
+for _ in $(seq 300); do veena members get bgo && veena members get blua && exit; sleep 0.1; done 2>/dev/null
+cat bgo.log blua.log && false]]):format(os.getenv("PWD"))
 
 local STOP_BROKERS = [[restarted=$(date +%s)
 for id in bgo blua; do

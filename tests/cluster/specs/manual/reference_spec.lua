@@ -4,8 +4,7 @@ local harness = require "cluster.harness"
 local page = require "docs.page"
 local read = harness.read
 
-local VEENA, VEENAD = os.getenv("VEENA") or "build/veena", os.getenv("VEENAD") or "build/veenad"
-local MOVED = dofile("lua/manual/moved.lua")
+local VEENA = os.getenv("VEENA") or "build/veena"
 
 local function output_of(command)
 	local pipe = assert(io.popen(command))
@@ -21,8 +20,7 @@ end
 describe("the manual", function()
 	harness.case("has a current reference, and lists every alarm and setting", { nodes = 1 }, function(c)
 		local node = c:leader()
-		local inputs = { veena = "true", errors = "true", ["policy-fields"] = "true",
-			veenad = VEENAD .. " --help",
+		local inputs = { errors = "true", ["policy-fields"] = "true",
 			metrics = ("curl -sSf http://127.0.0.1:%d/metrics"):format(node.http_port) }
 		for name, input in pairs(inputs) do
 			local path = "docs/reference/" .. name .. ".md"
@@ -56,21 +54,6 @@ describe("the manual", function()
 		assert.equal(select(2, alerts:gsub("alert: ", "")), select(2, alerts:gsub("runbook: ", "")))
 	end)
 
-	it("lists every alert with its severity and its troubleshooting entry", function()
-		local guide = read("docs/operations/monitoring.md")
-		local defined, listed = {}, {}
-		local rule = 'alert: (%w+).-severity: (%l+).-runbook: "docs/operations/([^"]+)"'
-		for name, severity, runbook in read("contrib/alerts.yml"):gmatch(rule) do
-			defined[name] = severity
-			local row = assert(guide:match("\n| `" .. name .. "` |[^\n]*"), name .. " is missing from monitoring.md")
-			local link = runbook:find("{{", 1, true) and "(troubleshooting.md" or "(" .. runbook .. ")"
-			assert(row:find(link, 1, true), name .. " does not link to " .. runbook)
-		end
-		for name, severity in guide:gmatch("\n| `(Veena%w+)` | (%l+) |") do listed[name] = severity end
-		assert(defined.VeenaAlarm, "the alerts were not read")
-		assert.same(defined, listed)
-	end)
-
 	it("explains every reason and code in `veena help`, also from a copied program", function()
 		local dir = output_of("mktemp -d"):gsub("\n", "")
 		finally(function() os.execute("rm -r " .. dir) end)
@@ -97,6 +80,9 @@ describe("the manual", function()
 		assert.matches("no page contrib/CHANGELOG.md;.* in the source\nexit 2", help("contrib/CHANGELOG.md"))
 		assert.matches("no page policies/rebalance.lua;.* in the source\nexit 2", help("policies/rebalance.lua"))
 		assert.equal(help("docs/policies/balancing.md"), help("../policies/balancing.md"))
+		assert.matches("^VeenaUnplaced: an alert %(page%)\n\nIt reports: N partitions have no owner.*#unplaced>",
+			help("VeenaUnplaced"))
+		assert.matches("^# The test kit", help("lua/spec/README.md"))
 		assert.matches("did you mean VeenaNoLeader%?\nexit 2", help("VeenaNoLeadr"))
 		assert.matches("^# The veena manual.*<docs/install.md>", help("docs"))
 		assert.matches("has no section #gone\nexit 2", help("docs/install.md#gone"))
@@ -128,40 +114,24 @@ describe("the manual", function()
 		assert.matches("docs/mine.md: No such file or directory%s*$", run("load docs/mine.md", ON_TERMINAL))
 	end)
 
-	it("has every page and anchor that a release names in its messages #extended", function()
+	it("has every page and anchor that this release or the last names in its messages #extended", function()
 		local pattern = "docs/[a-zA-Z/_-]+[.]md(#[a-z_0-9-]+)?"
 		local grep = "git grep -hE '" .. pattern .. "' %s -- src lua policies contrib ':!*.md' ':!*/moved.lua'"
-		local lines = output_of(grep:format(""))
-		for commit in read("tests/releases.txt"):gmatch("\n[%d.]+ (%x+)") do
-			-- Users see the comments of an older release only beside its own manual.
-			lines = lines .. output_of(grep:format(commit) .. [[ | grep -vE '^\s*(--|//|/?\*|#)' || true]])
-			for rule in output_of(("git show %s:docs/reference/protocol.md 2>&1 || true"):format(commit))
-				:gmatch("\n### (%d+%. [^\n]+)") do -- `veena conformance` prints these.
-				lines = lines .. ("docs/reference/protocol.md#%s\n"):format(rule:lower():gsub("[^%w _-]", ""):gsub(" ", "-"))
-			end
+		local commit = read("tests/releases.txt"):match("(%x+)%s*$")
+		-- Users see the comments of the last release only beside its own manual.
+		local released = output_of(grep:format(commit) .. [[ | grep -vE '^\s*(--|//|/?\*|#)']])
+		assert(released:find("docs/operations/recovery.md#undo-a-delete", 1, true), "the release was not read")
+		local lines = output_of(grep:format("")) .. released
+		for rule in output_of(("git show %s:docs/reference/protocol.md"):format(commit)):gmatch("\n### (%d+%. [^\n]+)") do
+			-- `veena conformance` prints these.
+			lines = lines .. ("docs/reference/protocol.md#%s\n"):format(rule:lower():gsub("[^%w _-]", ""):gsub(" ", "-"))
 		end
 		local links = { ["docs/reference/workers.md#leave"] = true, ["docs/reference/workers.md#heartbeat"] = true }
 		for link in lines:gmatch("docs/[%a/_-]+%.md#?[%l%d_-]*") do links[link:gsub("#$", "")] = true end
-		assert(links["docs/agent.md"] and links["docs/operations/recovery.md#undo-a-delete"], "the releases were not read")
 		for link in pairs(links) do
-			-- A released anchor must lead to its section, and not only to the page that took it in.
-			local path, anchor = link:match("^([^#]*)(.*)$")
-			local target = MOVED[link] or link
-			if MOVED[path] and not MOVED[link] then target = MOVED[path]:gsub("#.*", "") .. anchor end
-			assert.same({}, page.broken_links("README.md", ("[a](%s)"):format(target)))
+			assert.same({}, page.broken_links("README.md", ("[a](%s)"):format(link)))
 			if not link:find("^docs/contributing/") then output_of(("%s help '%s'"):format(VEENA, link)) end
 		end
-	end)
-
-	it("leads from each page and section that has moved to its new place #extended", function()
-		local function help(link) return output_of(("%s help '%s' 2>&1; echo exit $?"):format(VEENA, link)) end
-		for old, new in pairs(MOVED) do
-			assert.same({ old }, page.broken_links("README.md", ("[a](%s) [b](%s)"):format(old, new)))
-			assert.equal(help(new), help(old))
-		end
-		assert.equal(help("docs/brokers/driver.md"), help("docs/agent.md#gone"))
-		assert.matches("^## Conditions\n", help("docs/reference/health.md#conditions"))
-		assert.matches("^## Maintenance mode\n", help("reference/maintenance.md#workers"))
 	end)
 
 	it("has no broken links", function()

@@ -24,14 +24,6 @@ local QUERIES = {
 	uninstall = "install.html#what-the-package-does",
 }
 
--- Addresses of earlier manuals, and where they must lead.
-local MOVES = {
-	["agent.html"] = "brokers/driver.html",
-	["reference/maintenance.html"] = "operations/routine.html#maintenance-mode",
-	["reference/health.html#conditions"] = "operations/troubleshooting.html#conditions",
-	["reference/formats.html#compatibility"] = "operations/upgrading.html#compatibility",
-}
-
 -- Returns the contents of each file by its path.
 local function read_site(site)
 	local files = {}
@@ -112,15 +104,11 @@ describe("the manual's site", function()
 				b:run([[return [...document.querySelectorAll("#pages details a")].map((a) => a.href)]]))
 			shot(b, "contents")
 
-			for old, new in pairs(MOVES) do
-				b:open(("file://%s/%s"):format(site, old))
-				b:wait(new, "return location.href.endsWith(arguments[0]) && document.readyState === 'complete'", new)
-			end
-
 			assert.same({}, search(b, site, "xyzzy"))
 			assert.matches("operations/replication.html", table.concat(search(b, site, "min_in_sync"), " ", 1, 3))
 			for query, section in pairs(QUERIES) do
-				assert.matches(section, table.concat(search(b, site, query), " ", 1, 3), 1, true)
+				local results = search(b, site, query)
+				assert.matches(section, table.concat(results, " ", 1, math.min(#results, 3)), 1, true)
 			end
 			assert.matches("#restore%-from%-a%-backup", table.concat(search(b, site, "restore"), " ", 1, 5))
 			shot(b, "search")

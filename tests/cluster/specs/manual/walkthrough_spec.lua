@@ -45,7 +45,8 @@ describe("a cluster, step by step:", function()
 
 		-- 4. A topic with three copies, created through a node that does not lead. The leader decides who leads each
 		-- partition (whoever leads fewest) and who follows; one entry of the log says it to all.
-		local topic = c:follower():post("/v1/topics", { name = "orders", partitions = 3, replicas = 3 }, 201).json
+		local topic = c:follower():post("/v1/topics", { name = "orders", partitions = 3, replicas = 3,
+			min_in_sync = 1 }, 201).json
 		c:settle()
 		local rows = {}
 		for _, node in ipairs(c.nodes) do

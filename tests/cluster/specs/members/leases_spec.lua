@@ -47,10 +47,10 @@ local KINDS = {
 		return { VEENA, "worker", "--topic", id, "--name", id, "--", "sh", "-c", SHELL_WORK }
 	end,
 	["python-worker"] = function(_, id)
-		return { "/usr/bin/python3", "-B", "-c", PYTHON_WORKER, id }
+		return { harness.python(), "-B", "-c", PYTHON_WORKER, id }
 	end,
 	["node-worker"] = function(_, id)
-		return { os.getenv("NODE") or "node", "tests/connections/driver.mjs", id }
+		return { "node", "tests/connections/driver.mjs", id }
 	end,
 }
 
@@ -94,7 +94,7 @@ end
 -- Every member's connections lead to `victim` at first.
 local function start_behind_balancer(c, victim)
 	local port, log = proc.free_ports(1)[1], c.dir .. "/balancer.out"
-	local argv = { "/usr/bin/python3", "-B", "tests/connections/balancer.py", c.cacert, tostring(port),
+	local argv = { harness.python(), "-B", "tests/connections/balancer.py", c.cacert, tostring(port),
 		tostring(victim.http_port), out = log }
 	for _, node in ipairs(c.nodes) do argv[#argv + 1] = node ~= victim and tostring(node.http_port) or nil end
 	local pid = c:spawn(argv)

@@ -153,9 +153,9 @@ describe("members", function()
 		-- A stalled leader counts no silence. So the brokers fall silent first, and the policy waits for a clock jump that
 		-- comes with the stall. A pending timeout would hold up the verdict, so their leases must have run out by then.
 		old:patch("/v1/settings", { failover_after_s = 3600 }, 200)
-		old:put("/v1/policies/liveness", ([[return { judge = function(cluster, member)
-			return member.kind == "broker" and cluster.now > %d and "dead" or nil
-		end }]]):format(os.time() + 1800), 200, { ["Content-Type"] = "text/x-lua" })
+		old:put("/v1/policies/liveness", ([[return { rules = { { name = "late", decide = function(cluster, member)
+			return { dead = member.kind == "broker" and cluster.now > %d, reason = "the clock decides" }
+		end } } }]]):format(os.time() + 1800), 200, { ["Content-Type"] = "text/x-lua" })
 		beat()
 		harness.eventually(20000, "the policy is asked about the silent brokers", function()
 			local all = old:get("/v1/decisions?kind=liveness", 200).json.decisions

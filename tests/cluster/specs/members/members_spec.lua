@@ -41,8 +41,9 @@ local function has(list, name)
 end
 
 describe("members", function()
+	-- By default a server stops offering itself a moment after a broker registers, so two listings could differ.
 	harness.case(("answer %d requests alike on leader and follower"):format(#ROWS),
-		{ steady = true, flags = { "--max-moves", "0" } }, function(c)
+		{ steady = true, flags = { "--max-moves", "0", "--own-partitions", "off" } }, function(c)
 			harness.eventually(10000, "three members", function()
 				return #c:leader():get("/v1/cluster/members", 200).json.members == 3
 			end)

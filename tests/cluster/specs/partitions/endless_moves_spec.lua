@@ -22,6 +22,8 @@ describe("endless movement", function()
 
 	Fleet.case("is a notice that names the partition and its goal", description, function(fleet)
 		fleet:wait("in sync", "t", 2)
+		-- A round's moves are bounded, so the movement is endless only over several rounds.
+		fleet.sh:ok("veena policy set rebalance balance_after_s=1")
 		fleet.node:put("/v1/policies/layout", { source = RESTLESS }, 200)
 		local notice = fleet:wait("the notice", function()
 			local found = find_notice(fleet.node)

@@ -75,6 +75,23 @@ describe("max_copy_rate", function()
 			await_rate(fleet, "b2", 90000000)
 		end
 	end)
+
+	Fleet.case("of a rule holds under a new leader, also while the rebalance is paused", description, function(fleet)
+		push(fleet, RATES)
+		await_rate(fleet, "b2", 90000000)
+		fleet.sh:ok("veena control pause rebalance test")
+		fleet:wait("the rates are logged", function() return fleet.sh:ok("veena log --all"):find("copy rates") end)
+		fleet.node:stop()
+		fleet.node:start():wait_ready()
+		assert.equal(90000000, rate_of(fleet, "b2"))
+		assert.is_nil(rate_of(fleet, "b1"))
+		fleet.sh:ok("veena settings set max_copy_rate=20MB")
+		assert.equal(20000000, rate_of(fleet, "b2"))
+
+		fleet.sh:ok("veena settings set max_copy_rate= && veena control resume rebalance")
+		push(fleet, '{ name = "none", copy_rate = function() end }')
+		await_rate(fleet, "b2", nil)
+	end)
 end)
 
 describe("plan.recent", function()

@@ -101,20 +101,6 @@ describe("the queue that a policy reports", function()
 	end)
 end)
 
-describe("a move before format 7", function()
-	local servers = { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "162" } }
-	local description = { servers = servers, timeouts = false, paused = { "rebalance" }, brokers = 1,
-		topics = { { name = "t", partitions = 4 } } }
-	Fleet.case("starts, and has no cause", description, function(fleet)
-		fleet:add_broker("b2")
-		fleet.sh:ok("veena moves set t/3 b2")
-		fleet.node:put("/v1/policies/rebalance", { source = REPORTER }, 200)
-		fleet.sh:ok("veena control resume rebalance")
-		fleet:wait("both moves are listed", function() return list_causes(fleet.node) == "none none" end)
-		assert.equal(6, fleet.node:status().database.format)
-	end)
-end)
-
 describe("the built-in rebalance", function()
 	local description = { servers = { nodes = 1, alone = true, auth = "secret-password",
 		flags = { "--own-partitions", "off" } } }
@@ -161,6 +147,13 @@ describe("the built-in rebalance", function()
 		fleet.node:patch("/v1/settings", { max_moves = 1 }, 200)
 		fleet:wait("an estimate", function() return get_moves(fleet.node).queue.time_left_s end)
 		fleet.sh:ok("veena --style terminal moves", "at the recent pace")
+		fleet.sh:ok("veena --yes decommission b2") -- No other broker could take its replicas.
+		fleet:wait("no estimate while a drain is blocked", function()
+			local queue = get_moves(fleet.node).queue
+			return queue.repairs and not queue.time_left_s
+		end)
+		fleet.sh:ok("veena decommission b2 --cancel")
+		fleet:wait("the estimate again", function() return get_moves(fleet.node).queue.time_left_s end)
 
 		datanodes.set_stuck(c, "b4", false)
 		fleet:wait("in sync", "t", 3)

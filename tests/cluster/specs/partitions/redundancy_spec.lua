@@ -86,19 +86,6 @@ describe("redundancy", function()
 		assert.matches("than configured; see", node:get("/v1/health").body)
 	end)
 
-	harness.case("is listed before an upgrade, and counted after it", options(), function(c)
-		local node = c.nodes[1]
-		node:stop()
-		node:wipe()
-		node:start { "--max-entry-type", "88" }:wait_ready()
-		Fleet.build(c, { brokers = 2 })
-		node:post("/v1/topics", { name = "short", partitions = 3, replicas = 3 }, 201)
-		node:post("/v1/topics", { name = "whole", partitions = 3, replicas = 2 }, 201)
-		assert.equal(3, count_listed(node, "under_replicated"))
-		node:stop()
-		expect(node:start():wait_ready(), 0, 3, 0)
-	end)
-
 	harness.case("is not lowered by a drain, unless the operator allows it", options(), function(c)
 		local node = c.nodes[1]
 		Fleet.build(c, { brokers = 3 })

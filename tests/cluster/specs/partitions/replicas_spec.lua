@@ -151,7 +151,9 @@ describe("a topic with replicas", function()
 			assert.is_string(made.id)
 		end)
 
-	harness.case("keeps a replica whose removal admission rejects", { nodes = 1 }, function(c)
+	harness.case("keeps a replica whose removal admission rejects", {
+		nodes = 1, flags = { "--own-partitions", "on" },
+	}, function(c)
 		local node, path = c:leader(), "/v1/topics/t/partitions/0"
 		Fleet.build(c, { brokers = 1 })
 		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2 }, 201)

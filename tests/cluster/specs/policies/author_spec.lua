@@ -42,7 +42,7 @@ end)
 local LIES = [[
 local json = require "veena.json"
 local run
-require "veena.verbs_author"(function(v) run = v.name == "policy fixture" and v.run or run end)
+require "veena.commands.policy_author"(function(v) run = v.name == "policy fixture" and v.run or run end)
 for _, lie in ipairs{ { "placement", '1-1" .. os.exit() .. "', "m" }, { "../up", "1-1", "m" },
   { "placement", "1-1", "../../up" }, { "placement", "1-1", "m" } } do
   local server = {}
@@ -64,7 +64,7 @@ end
 local CHANGED = [[
 local json = require "veena.json"
 local run
-require "veena.verbs_author"(function(v) run = v.name == "policy fixture" and v.run or run end)
+require "veena.commands.policy_author"(function(v) run = v.name == "policy fixture" and v.run or run end)
 for _, owner in ipairs{ "a", "b" } do
   local server = {}
   function server.send(_, _, path)
@@ -109,7 +109,7 @@ describe("an author of policies", function()
 
 	it("gets all of a table as text, whatever its keys", function()
 		assert.matches('^{ 1, a = {}, %["b c"%] = "d", %[3%] = 3 }\n', run_in_folder [[
-			print(require "veena.literal"({ 1, nil, 3, a = {}, ["b c"] = "d" }))]])
+			print(require "veena.text.literal"({ 1, nil, 3, a = {}, ["b c"] = "d" }))]])
 	end)
 
 	harness.case("gets from the guide what it prints #extended", { nodes = 1,
@@ -220,8 +220,19 @@ describe("an author of policies", function()
 		assert(code == 0 and out == "return 'b1'", out)
 		code, out = veena("policy show placement --lib whom")
 		assert(code == 1 and out:find("policy_not_found", 1, true), out)
-		-- A failover chooses for one partition after the other, and each time counts whom it has chosen until then.
 		Fleet.build(c, { timeouts = false, brokers = { "b2", "b3" } })
+		-- The decision names the owner that an unreplicated partition leaves, which the policy did not say.
+		harness.eventually(10000, "a move to a new broker", function()
+			decision = node:get("/v1/decisions?kind=rebalance&topic=orders", 200).json.decisions[1]
+			return decision
+		end)
+		assert.equal("b1", decision.intents[1].owner)
+		assert.is_nil(decision.intents[1].from)
+		code, out = veena(("policy fixture %s %s/move"):format(decision.id, mine))
+		assert(code == 0, out)
+		code, out = veena("policy test " .. mine .. "/move")
+		assert(code == 0 and out:find("1 success", 1, true), out)
+		-- A failover chooses for one partition after the other, and each time counts whom it has chosen until then.
 		node:delete("/v1/policies/placement", 200)
 		node:post("/v1/topics", { name = "ledger", partitions = 12, replicas = 4 }, 201)
 		node:post("/v1/cluster/members/b2/decommission", {}, 204)

@@ -2,7 +2,6 @@
 
 local Fleet = require "cluster.fleet"
 local dkjson = require "dkjson"
-local harness = require "cluster.harness"
 local veena = require "veena.spec"
 
 local SETTINGS = { member_heartbeat_ms = 1000, failover_after_s = 5, dead_after_s = 6 }
@@ -24,9 +23,8 @@ local function simulate(fleet, options)
 	return assert(dkjson.decode(fleet.sh:ok("veena --json simulate " .. options .. " 2>/dev/null")))
 end
 
-local function try(fleet, body, format)
-	local headers = { ["X-Veena-Format"] = tostring(format or harness.FORMAT) }
-	return veena.json(fleet.node:post("/v1/policies/rebalance/try", body, 200, headers).body)
+local function try(fleet, body)
+	return veena.json(fleet.node:post("/v1/policies/rebalance/try", body, 200).body)
 end
 
 local function list_changes(intents)
@@ -102,11 +100,6 @@ describe("a preview agrees with the cluster on", function()
 		local planned = compare_plans(fleet, veena.shipped("rebalance", { metric = "rate" }))
 		assert.is_true(planned > 0)
 		assert.equal(planned, #simulate(fleet, "").moves)
-
-		local older = try(fleet, { view = true }, 6).view
-		assert.same({}, { older.has_load, older.members[1].ledger, older.assignments[1].smoothed,
-			older.assignments[1].version, older.topics[1].schema_version })
-		assert.equal(200, older.assignments[1].stats.rate)
 	end)
 
 	local REPORTING = { servers = 3, settings = SETTINGS, paused = { "rebalance" }, brokers = 4,

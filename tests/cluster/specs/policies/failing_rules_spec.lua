@@ -112,58 +112,9 @@ describe("a rebalance policy with rules", function()
 		sh:ok("veena policy push rebalance rebalance.lua --no-check --strict")
 		local review = sh:ok("veena policy push layout layout.lua --no-check --strict")
 		assert.matches("HELD MOVE.*\nt/%d +b1 .*\nmoves +0\n.*\nwhen the rules allow +moves: 2, ", review)
-		assert.matches("\nwhen the rules allow +moves: 2, .*\nresult +converged in pass 1 .*: held: ",
+		assert.matches("\nwhen the rules allow +moves: 2, .*\nresult +held in pass 1 .*: held: ",
 			sh:ok("veena simulate"))
 		local simulation = fleet.node:post("/v1/policies/layout/try", { simulate = { add = 0 } }, 200).json.simulation
 		assert.same({ 0, 2 }, { simulation.move_count, simulation.held.move_count })
-	end)
-
-	local HELD_BACK = { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "162" } }
-	local FORMAT_7 = { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "165" } }
-	Fleet.case("that reads a member's counts cannot be pushed in the format of 0.7.0", { servers = FORMAT_7, brokers = 1 },
-		function(fleet)
-			local template = '--!veena 2\nreturn require("shipped.rebalance").with{ name = "few", '
-				.. "may_start = function(_, move) return %s end }"
-			local function push(condition, status)
-				return fleet.node:put("/v1/policies/rebalance", { source = template:format(condition) }, status)
-			end
-			assert.equal("held_back", push("move.to.replicas < 9", 412).json.code)
-			push("move.bytes < 9", 200)
-		end)
-
-	Fleet.case("waits for the upgrade if it sets a copy rate or reads the recent past, as the setting does",
-		{ servers = FORMAT_7, brokers = 1 }, function(fleet)
-			for _, hook in ipairs { "copy_rate=function() end",
-				"may_start = function(p) return p.recent(60).moves < 2 end" } do
-				local text = '--!veena 2\nreturn require("shipped.rebalance").with{ name = "r", ' .. hook .. " }"
-				assert.equal("held_back", fleet.node:put("/v1/policies/rebalance", { source = text }, 412).json.code)
-			end
-			assert.equal("held_back", fleet.node:patch("/v1/settings", { max_copy_rate = 5000 }, 412).json.code)
-		end)
-
-	Fleet.case("of a layout needs a newer format than 0.7.0's only if plan.params is the engine's",
-		{ servers = FORMAT_7, brokers = 1 }, function(fleet)
-			local template = '--!veena 2\nreturn require("shipped.layout").with{ name = "few", '
-				.. "accepts = function(plan) %s end }"
-			local function push(body, status)
-				return fleet.node:put("/v1/policies/layout", { source = template:format(body) }, status)
-			end
-			assert.equal("held_back", push("return plan.params == nil", 412).json.code)
-			assert.equal("held_back", push("-- not plan.params = {}\n return plan.params.limit ~= 1", 412).json.code)
-			push('plan["params"] = plan.params or {} return true', 200)
-			push("plan.params, plan.seen = {}, {} return true", 200)
-		end)
-
-	Fleet.case("cannot be pushed in the format of 0.6.0", { servers = HELD_BACK, brokers = 1 }, function(fleet)
-		local sh = fleet.sh
-		sh:write("rules.lua", source("", "return true"))
-		sh:write("wrapped.lua", source("local p = policy\npolicy = { plan = function(c) return p.plan(c) end }",
-			"return true"))
-		for _, file in ipairs{ "rules.lua", "wrapped.lua" } do
-			assert.matches("policy push with rebalance rules.*upgrade that member first",
-				sh:ok(("veena policy push rebalance %s --no-check 2>&1 || true"):format(file), "held_back"))
-		end
-		sh:ok("veena policy get rebalance >copy.lua && veena policy push rebalance copy.lua --no-check")
-		sh:ok("veena policy set rebalance replace_dead_after_s=60")
 	end)
 end)

@@ -3,8 +3,6 @@
 local Fleet = require "cluster.fleet"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
-local release = require "cluster.release"
-local stream = require "cluster.stream"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 
@@ -65,8 +63,6 @@ local function why(c, partition)
 end
 
 local ADD_GOAL = [[sed -i 's/^  -- Rules. Your own go here.*/  add{ name = "%s", %s }/' "$1"]]
-local EDIT_SITE_TAG = [[veena policy show placement | sed 's/site_tag = "rack"/site_tag = "zone"/' >edited.lua &&
-	veena policy push placement edited.lua]]
 local ADD_PARAM = [[sed 's/^  params = {/& %s,/']]
 local OFF_A1 = [[problem = "is a1", leader_cost = function(_, _, m) return m.id == "a1" and 1 or 0 end]]
 
@@ -242,8 +238,8 @@ describe("the layout", function()
 		assert.matches("no member has the tag 'zome'", sh("veena settings set site_tag=zome"))
 		assert.truthy(notice(c, "tag_unused"))
 		assert.matches("max_disk: must be", sh("veena settings set max_disk=2", 1))
-		sh("veena policy set placement site_tag=zone")
-		write(c.dir .. "/mine.lua", 'return { place = require("lib.spread").place }')
+		sh("veena settings set site_tag=zone")
+		write(c.dir .. "/mine.lua", 'return { place = require("engine").place }')
 		sh("veena policy push --no-check placement mine.lua && veena topics create t --partitions 16 --replicas 2")
 		assert.same({ "zone", false }, { setting(c, "site_tag"), shares_zone(c, "t") })
 
@@ -326,46 +322,25 @@ describe("the layout", function()
 		assert.equal(1, #node:post("/v1/policies/rebalance/try", "{}", 200).json.intents)
 	end)
 
-	if not release.pre_layout_tree then pending(release.missing) end
-	for name, command in pairs(release.pre_layout_tree and {
-		["an override"] = "veena policy set placement site_tag=zone",
-		["a withdrawn source"] = EDIT_SITE_TAG,
-		["a replaced source"] = EDIT_SITE_TAG,
-	} or {}) do
-		harness.case(("keeps the reach of a value in %s of a release without a layout #extended"):format(name),
-			options(1, { alone = true, start = false }), function(c)
-			local sh, node = shell_of(c), c.nodes[1]
-			node.program = release.pre_layout_tree .. "/build/veenad"
-			c:start()
-			register(c, "a1 a2 b1 b2")
-			sh("veena control pause rebalance test") -- A move in flight is no longer part of the plan.
-			sh(command .. " && veena topics create t --partitions 16 --replicas 2")
-			local function plan() return c:leader():post("/v1/policies/rebalance/try", "{}", 200).json.intents end
-			local is_edited, old_plan = name ~= "an override", plan()
-			assert.equal(is_edited, #old_plan > 0) -- After an edit, the rebalance still separates racks.
-			node:stop()
-			node.program = nil
-			node:start():wait_ready()
-			assert.same(old_plan, plan())
-			assert.same({ is_edited and "rack" or "zone", is_edited },
-				{ setting(c, "site_tag"), notice(c, "placement_only") ~= nil })
-			harness.eventually(10000, "the migration", function() return node:status().database.format == harness.FORMAT end)
-			sh("veena topics create kept --partitions 16 --replicas 2")
-			assert.is_false(shares_zone(c, "kept"))
-			if name == "a replaced source" then
-				assert.matches("only placement follows the site_tag", sh("veena policy push placement edited.lua"))
-				write(c.dir .. "/mine.lua", 'return { place = require("lib.spread").place }')
-				assert.matches("the push drops the site_tag", sh("veena policy push placement mine.lua"))
-				sh("veena policy rollback placement")
-			else
-				node:delete("/v1/policies/placement", 200)
-			end
-			sh("veena topics create u --partitions 16 --replicas 2")
-			assert.equal(is_edited and "rack" or "zone", setting(c, "site_tag"))
-			assert.equal(name == "a withdrawn source", shares_zone(c, "u"))
-			assert.equal(name == "a replaced source", notice(c, "placement_only") ~= nil)
-		end)
-	end
+	-- Unlike a push, a file stores no setting.
+	harness.case("keeps a value to the placement policy if its source does not call the engine",
+		options(1, { alone = true, start = false }), function(c)
+		local sh = shell_of(c)
+		sh("mkdir files")
+		write(c.dir .. "/files/placement.lua",
+			'local placement = require "shipped.placement" placement.params.site_tag = "zone" return placement')
+		c.nodes[1].flags = { "--policy-dir", c.dir .. "/files" }
+		c:start()
+		register(c, "a1 a2 b1 b2")
+		sh("veena control pause rebalance test && veena topics create t --partitions 16 --replicas 2")
+		assert.same({ "rack", false }, { setting(c, "site_tag"), shares_zone(c, "t") })
+		assert.truthy(notice(c, "placement_only"))
+		assert.truthy(c:leader():post("/v1/policies/rebalance/try", "{}", 200).json.intents[1]) -- It separates racks.
+		assert.matches("only placement follows the site_tag", sh("veena policy push placement files/placement.lua"))
+		write(c.dir .. "/mine.lua", 'return { place = require("engine").place }')
+		assert.matches("the push drops the site_tag", sh("veena policy push placement mine.lua"))
+		assert.is_nil(notice(c, "placement_only"))
+	end)
 end)
 
 describe("veena simulate without a server", function()
@@ -445,28 +420,5 @@ describe("veena simulate without a server", function()
 		local errors = sh("sh all")
 		assert(#commands > 100 and errors:find("is not in the list"), #commands .. errors)
 		assert.is_nil(errors:match("[^\n]*%.lua:%d+[^\n]*") or errors:match("[^\n]*attempt to[^\n]*"))
-	end)
-end)
-
-describe("a watch", function()
-	harness.case("sends a released command only the settings that it can load", options(1), function(c)
-		local node = c:leader()
-		node:patch("/v1/settings", { max_moves = 3, move_stall_s = 500, site_tag = "zone", max_copy_rate = 1000000 }, 200)
-		local function names(client, format)
-			local headers, found = harness.as("admin:a long password"), {}
-			headers["X-Veena-Client"], headers["X-Veena-Format"] = client, format
-			assert(stream.open(node, "initial=true&domains=settings", nil, headers)):wait(10000, "the state", function(event)
-				found[#found + 1] = event.key
-				return event.op == "synced"
-			end)
-			return table.concat(found, " ")
-		end
-		assert.equal("max_moves", names("veena"))
-		assert.equal("max_moves move_stall_s", names("veena", 3))
-		assert.equal("max_moves move_stall_s site_tag", names("veena", 4))
-		assert.equal("max_moves move_stall_s site_tag", names("veena", 7))
-		for _, all in ipairs { names(), names(nil, 3), names("veena", 8) } do
-			assert.equal("max_copy_rate max_moves move_stall_s site_tag", all)
-		end
 	end)
 end)

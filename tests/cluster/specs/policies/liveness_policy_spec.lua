@@ -48,12 +48,12 @@ for _, ending in ipairs{ { "kill -9", datanodes.kill, "--fail" }, { "SIGTERM", d
 		local tag = is_clean and "" or " #extended"
 		harness.case("spot rebuilds a spot instance, and waits for another broker" .. tag, CLUSTER, function(c)
 			local run = begin(c, "spot", { "spot=no", "spot=yes", "spot=no", "spot=no" }, 3)
-			run("echo 'return { reveiw = error }' | veena --yes policy push liveness - 2>&1 || true", "'judge' or 'review'")
+			run("echo 'return { rule = {} }' | veena --yes policy push liveness - 2>&1 || true", "has no list 'rules'")
 			local preview = run("EDITOR=true veena --yes policy edit liveness liveness.lua --no-check")
 			assert.matches("b1 +dead, after %d%d%d s.*b2 +dead, after %d s", preview)
 			run("veena --yes policy push --no-check layout layout.lua")
 			assert.matches("b2 +dead .*\nmoves +3\n", run(("veena simulate %s b2"):format(flag)))
-			assert.matches("\nmoves +0\n", run(("veena simulate %s b1"):format(flag)))
+			assert.matches("b1 has been dead for %d%d%d%d s", run(("veena simulate %s b1"):format(flag)))
 			take_down(c, "b2")
 			eventually("its replicas are rebuilt", function() return (member(c, "b2").replicas or 0) == 0 end)
 			run("veena members get b2", "the limit is 4; dead_after_s is set by the rule spot")
@@ -90,17 +90,12 @@ for _, ending in ipairs{ { "kill -9", datanodes.kill, "--fail" }, { "SIGTERM", d
 			run("veena --yes policy push --no-check liveness liveness.lua")
 			assert.not_matches("set_aside", run("veena simulate --slow b2"))
 			assert(io.open(c.dir .. "/disks/b2/slow", "w")):close()
-			local function exported(format)
-				local headers = { ["X-Veena-Format"] = format }
-				return c.nodes[1]:post("/v1/policies/liveness/try", { page_token = "" }, 200, headers).json.view.members[2]
-			end
 			eventually("b2 has been slow for longer than the built-in limit", function()
-				local evidence = exported("6").evidence
+				local view = c.nodes[1]:post("/v1/policies/liveness/try", { page_token = "" }, 200).json.view
+				local evidence = view.members[2].evidence
 				return evidence and evidence.slow and evidence.slow.for_s > 5 and evidence.slow.shared == false
 			end)
 			assert.is_nil(member(c, "b2").withheld)
-			assert.is_nil(exported("5").evidence.slow.shared)
-			assert.is_nil(exported("4").evidence)
 			run("veena members label b2 pool=latency")
 			eventually("b2 is set aside", function() return count_in_sync(c, "b2") == 0 end)
 			assert.matches("b2 is set aside until .* %(liveness rule slow%)", run("veena members get b2"))
@@ -164,26 +159,10 @@ describe("the example liveness policy", function()
 end)
 
 describe("veena simulate", function()
-	local held_back = { nodes = 1, alone = true, auth = CLUSTER.auth,
-		flags = { "--own-partitions", "off", "--max-entry-type", "143" } }
-	harness.case("warns of what the live cluster would not do", held_back, function(c)
+	harness.case("warns of what the live cluster would not do", CLUSTER, function(c)
 		local run = begin(c, "spot", { "spot=no" }, 1)
-		run("veena simulate --slow b1 2>&1", "until every server is upgraded")
 		c.nodes[1]:post("/v1/control/liveness/pause", { reason = "test" }, 200)
 		run("veena simulate --fail b1 2>&1", "the liveness policy is paused")
-	end)
-end)
-
-describe("a cluster in the format of 0.5.0", function()
-	local held_back = { nodes = 1, alone = true, auth = CLUSTER.auth,
-		flags = { "--own-partitions", "off", "--max-entry-type", "154" } }
-	harness.case("takes only the liveness policies that its servers can run", held_back, function(c)
-		local run = begin(c, "spot", { "spot=no" }, 1)
-		run("veena --yes policy push --no-check liveness liveness.lua 2>&1 || true", "held_back")
-		run("veena --yes policy set liveness slow_after_s=30 2>&1 || true", "held_back")
-		run("veena policy get liveness | tee copy.lua", "function liveness.review")
-		run("veena --yes policy push --no-check liveness copy.lua")
-		run("veena --yes policy set liveness set_aside_slow=false")
 	end)
 end)
 

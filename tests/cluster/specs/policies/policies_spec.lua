@@ -369,11 +369,12 @@ describe("policies", function()
 		assert.equal("bad_field", pause("drain", { reason = "x", abort_moves = true }, 400).code)
 	end)
 
-	harness.case("say who may do what, but never to root", { nodes = 1, alone = true, start = false }, function(c)
+	harness.case("say who may do what, even to root", { nodes = 1, alone = true, start = false }, function(c)
 		local node = c.nodes[1]
 		c:use_auth("secret")
 		c:start()
-		node:post("/v1/users", { username = "ann", password = "password1", grants = { { action = "admin" } } }, 201)
+		local grants = { { action = "create", patterns = { "*" } } }
+		node:post("/v1/users", { username = "ann", password = "password1", grants = grants }, 201)
 		local ann = harness.as("ann:password1")
 		node:put("/v1/policies/admission", [[return { admit = function(cluster, request)
 			if request.op == "topic.delete" and cluster:topic(request.topic).labels.protected then
@@ -385,8 +386,11 @@ describe("policies", function()
 		assert.same({ "refused_by_policy", "nine is too many for ann" }, { r.code, r.error })
 		node:post("/v1/topics", { name = "few", partitions = 3, labels = { protected = "yes" } }, 201, ann)
 		assert.equal("few is protected", node:delete("/v1/topics/few", 403, ann).json.error)
+		local advice = node:delete("/v1/topics/few", 403).json.error:match("^few is protected; .*`(.*)`")
+		require "cluster.shell"(c):ok("VEENA_USER=admin VEENA_PASSWORD=secret " .. advice)
 		node:delete("/v1/topics/few", 204)
-		node:post("/v1/topics", { name = "many", partitions = 9 }, 201)
+		node:post("/v1/control/admission/resume", {}, 200)
+		node:post("/v1/topics", { name = "many", partitions = 9 }, 403)
 		-- One that fails lets nothing pass, until root says so.
 		node:put("/v1/policies/admission", [[return { admit = function(cluster, request)
 			return request.topic ~= "x" or request.no.such end }]], 200, LUA)

@@ -92,7 +92,7 @@ describe("a folder of policies", function()
 		sh:write("p/lib/wide.lua", "r\0e\0")
 		sh:exits(1, PUSH .. "p", "p/lib/wide.lua is not valid UTF-8")
 		sh:write("p/lib/wide.lua", ("-"):rep(600000))
-		sh:exits(1, PUSH .. "p", "p/lib/wide.lua is not a readable file of at most 512 KiB")
+		sh:exits(1, PUSH .. "p", "p/lib/wide.lua is not a readable text file of at most 512 KiB")
 		-- A single file may lie beside a lib/ that it does not need.
 		sh:ok(PUSH .. "layout p/layout.lua --dry-run", "so a module is left out")
 		sh:exits(1, "rm p/lib/wide.lua && for i in $(seq 32); do echo 'return 1' >p/lib/m$i.lua; done; " .. PUSH .. "p",
@@ -171,11 +171,8 @@ describe("a repeated command", function()
 		sh:ok("veena policy diff p", "--- lib.unused of layout, active")
 		sh:ok(PUSH .. "p && " .. PUSH .. "layout p/layout.lua --force")
 		assert.same({ layout = 5, liveness = 4 }, versions(node))
-		-- A parameter that is also a setting has an effect again once the setting has changed.
-		sh:ok("veena policy set placement site_tag=zone && veena settings set site_tag=rack")
-		sh:ok("veena policy set placement site_tag=zone", 'the cluster setting site_tag is now "zone"')
 		-- The built-in source is active but not pushed, so its push pins it.
-		sh:ok("veena policy show drain >drain.lua && " .. PUSH .. "drain.lua", "drain is at version 8;")
+		sh:ok("veena policy show drain >drain.lua && " .. PUSH .. "drain.lua", "drain is at version 6;")
 	end)
 
 	harness.case("names a fault that only a new version clears", folder.options(), function(c)
@@ -223,7 +220,7 @@ describe("the review of a scripted push", function()
 		for state, condition in pairs { ["is silent"] = "e.silent_s > 20 and not e.stopped", ["is slow"] = "e.slow",
 			["has crashed"] = "e.crash_age_s", ["has stopped cleanly"] = "e.stopped" } do
 			sh:write("p/liveness.lua",
-				liveness(('name = "mine", decide = function(_, _, e) if %s then error("oops") end end'):format(condition)))
+				liveness(('name = "spot", decide = function(_, _, e) if %s then error("oops") end end'):format(condition)))
 			local before, warning = versions(node), ("fails if veena-sample-1 %s: liveness.lua:2: oops"):format(state)
 			sh:exits(1, PUSH .. "p --strict", warning)
 			sh:exits(1, PUSH .. "p --strict --dry-run --json", warning)
@@ -286,8 +283,7 @@ describe("the review of a scripted push", function()
 			for name in sh:ok(PUSH .. "p"):gmatch("drops the built%-in rule ([%l_]+)") do table.insert(names, name) end
 			return table.concat(names, " ")
 		end
-		assert.equal("flapping slow crash_loop stalled_move", dropped("--!veena 2\nreturn { review = function(_, _, e) " ..
-			"return e.silent_s > 900 and { dead = true } end }"))
+		assert.equal("flapping slow crash_loop stalled_move", dropped('return { rules = { require "rules.silence" } }'))
 		assert.equal("slow", dropped(liveness 'name = "slow"'))
 		assert.equal("", dropped(liveness 'name = "slow", decide = function() end'))
 		assert.equal("", dropped(folder.LIVENESS))
@@ -371,7 +367,10 @@ describe("an undo", function()
 	harness.case("restores the settings that a placement policy changed", folder.options(), function(c)
 		local node, sh = folder.setup(c)
 		local function site_tag() return node:get("/v1/settings", 200).json.site_tag end
-		sh:ok("veena policy set placement site_tag=zone && veena policy set placement site_tag=hall")
+		for _, tag in ipairs { "zone", "hall" } do
+			local source = ('local p = require "shipped.placement" p.params.site_tag = %q return p'):format(tag)
+			node:put("/v1/policies/placement", { source = source }, 200)
+		end
 		sh:ok("veena policy undo 2")
 		assert.equal("zone", site_tag())
 		sh:ok("veena policy undo 1")
@@ -395,32 +394,12 @@ describe("an undo", function()
 		assert.equal(3, roll_back(200, { layout, liveness }, 1).version)
 	end)
 
-	if not (release.tree and release.pre_rules_tree) then return pending(release.missing) end
-	local servers = { ["0.5.0"] = release.pre_rules_tree .. "/build/veenad" }
-	if release.format > 5 then servers[release.version] = release.veenad end
-
-	harness.case("works with a server of 0.5.0 #extended", folder.options { start = false }, function(c)
-		c.nodes[1].program = servers["0.5.0"]
-		c:start()
-		local _, sh, out = undo_restores_a_push(c)
-		assert.matches("restored one after the other", out)
-		sh:ok("veena policy pull q && veena policy diff q --exit-code")
-		sh:write("q/placement.lua", '--!veena 2\nreturn (require "shipped.placement")')
-		sh:ok("veena policy try q --topic new", "the trial used only the folder's placement policy")
-		sh:write("q/liveness.lua", '--!veena 2\nreturn require("shipped.liveness").with{ name = "slow" }')
-		sh:exits(1, PUSH .. "q", "upgrade the servers first")
-	end)
-
-	local mixes = {}
-	for version in pairs(servers) do
-		table.insert(mixes, { version, "leader" })
-		table.insert(mixes, { version, "follower" })
-	end
-	for _, mix in ipairs(mixes) do
-		local version, old_one = table.unpack(mix)
+	if not release.tree then return pending(release.missing) end
+	for _, old_one in ipairs { "leader", "follower" } do
 		local options = folder.options { nodes = 3, alone = false, start = false }
-		harness.case(("works on every server while the %s runs %s #extended"):format(old_one, version), options, function(c)
-			c.nodes[1].program = servers[version]
+		harness.case(("works on every server while the %s runs the last release #extended"):format(old_one),
+			options, function(c)
+			c.nodes[1].program = release.veenad
 			c:start()
 			local _, sh = folder.setup(c)
 			local leader = c.nodes[old_one == "leader" and 1 or 2]

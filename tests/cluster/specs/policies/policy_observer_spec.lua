@@ -3,7 +3,6 @@
 local Fleet = require "cluster.fleet"
 local folder = require "cluster.policy_folder"
 local harness = require "cluster.harness"
-local release = require "cluster.release"
 
 local AS_OBSERVER = "VEENA_USER= VEENA_PASSWORD= VEENA_TOKEN_FILE=token "
 
@@ -85,15 +84,5 @@ describe("a user with the grant observe", function()
 			fleet:wait("a heartbeat", function() return true end)
 			assert.equal(admins, sh:exits(1, ("%s%s --url $N%d"):format(AS_OBSERVER, line, i)))
 		end
-	end)
-
-	if not release.pre_rules_tree then return pending(release.missing) end
-	harness.case("is told what an older server needs #extended", folder.options { start = false }, function(c)
-		local sh = folder.write(c)
-		c.nodes[1].program = release.pre_rules_tree .. "/build/veenad"
-		c.nodes[1]:start()
-		c:leader()
-		sh:ok("rm p/liveness.lua && echo a-long-password | veena users create review --grant observe --user-password-stdin")
-		sh:exits(1, "VEENA_USER=review VEENA_PASSWORD=a-long-password veena policy push p --dry-run", "upgrade every server")
 	end)
 end)

@@ -110,9 +110,6 @@ describe("the generated pipeline", function()
 
 	harness.case("withdraws a policy whose file is deleted", folder.options(), function(c)
 		local node, sh = setup_layout_only(c)
-		-- The root user bypasses admission.
-		node:post("/v1/users", { username = "ann", password = "password1", grants = { { action = "admin" } } }, 201)
-		sh.variables = sh.variables .. " VEENA_USER=ann VEENA_PASSWORD=password1"
 		sh:write("p/admission.lua", '--!veena 2\nreturn { admit = function(_, r) return r.topic ~= "no" end }')
 		sh:write("p/placement.lua", '--!veena 2\nlocal shipped = require "shipped.placement"\nreturn shipped')
 		sh:ok("sh merge && rm p/admission.lua p/placement.lua")
@@ -258,7 +255,8 @@ describe("the generated pipeline", function()
 
 		sh:ok("rm p/liveness.lua")
 		line = stops(node, sh, "withdraws version 37")
-		sh:write("p/accepted-warnings.txt", "\xff\xfe" .. line:gsub("\n", "\r\n"):gsub(".", "%0\0"))
+		sh:write("p/accepted-warnings.txt",
+			"\xff\xfe#\0\n\0\xff\xfe" .. line:gsub("\n", "\r\n"):gsub(".", "%0\0")) -- two files, joined
 		set(70)
 		sh:ok("sh merge", "liveness is at version 39 (withdrawn)")
 	end)

@@ -1,9 +1,7 @@
--- The review that all policy commands share, an error in a hook on a real server, and the stored choice of the engine.
+-- The review that all policy commands share, and an error in a hook on a real server.
 
 local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
-local release = require "cluster.release"
-local shell = require "cluster.shell"
 
 local function options(starts)
 	return { nodes = 1, alone = true, auth = "secret-password", flags = { "--own-partitions", "off" }, start = starts }
@@ -23,7 +21,8 @@ describe("a trial", function()
 	Fleet.case("says when the cluster would not call the policy", Fleet.jobs(4, options()), function(fleet, c)
 		local sh = fleet.sh
 		add_brokers(c)
-		sh:write("liveness.lua", '--!veena 2\nreturn { review = function() return { demote = { for_s = 60 } } end }')
+		sh:write("liveness.lua",
+			'return { rules = { { name = "always", decide = function() return { demote = { for_s = 60 } } end } } }')
 		sh:exits(0, "veena policy try liveness liveness.lua --member b2",
 			"would not call the liveness policy, because b2 is not a suspect")
 		sh:ok("veena control pause rebalance test")
@@ -99,7 +98,7 @@ describe("a change of the layout", function()
 		sh:ok("veena topics create t --partitions 6 && veena control pause rebalance test")
 		sh:ok("veena policy set layout max_per_broker=1", "the rule max_per_broker cannot be met")
 		assert.not_matches("cannot be met", sh:ok("veena policy set layout max_per_broker="))
-		sh:ok("veena settings set pool_tag=disk && veena dump >pools.jsonl && veena policy set placement pool_tag=")
+		sh:ok("veena settings set pool_tag=disk && veena dump >pools.jsonl && veena settings set pool_tag=")
 		sh:ok("veena load pools.jsonl", "the rule pools cannot be met for 6")
 	end)
 
@@ -122,28 +121,6 @@ describe("a change of the layout", function()
 		local sh = setup_restless(c)
 		sh:ok("veena policy push layout restless.lua --no-check && echo '-- a change' >>restless.lua")
 		sh:exits(1, "veena policy push layout restless.lua --no-check --strict", "the review ended before")
-	end)
-
-	harness.case("waits for the end of an upgrade only if it needs a new module", options(false), function(c)
-		local node = c.nodes[1]
-		node:start { "--max-entry-type", "143" }
-		harness.eventually(20000, "the push", function()
-			local source = layout 'accepts = function(_, p) return p.topic ~= "rules.audit" end'
-			local response = node:put("/v1/policies/layout", { source = source })
-			return response.status == 200, response.body
-		end)
-		local source = layout 'accepts = function() return require "rules.leader_site" ~= nil end'
-		assert.equal("held_back", node:put("/v1/policies/layout", { source = source }).json.code)
-	end)
-
-	harness.case("waits for the end of an upgrade if it reads plan.brokers", options(false), function(c)
-		local node = c.nodes[1]
-		node:start { "--max-entry-type", "154" }
-		local function push(list)
-			return node:put("/v1/policies/layout", { source = layout("accepts = function(plan) return " .. list .. " end") })
-		end
-		harness.eventually(20000, "the push", function() return push("plan.members").status == 200 end)
-		assert.equal("held_back", push("#plan.brokers == 1").json.code)
 	end)
 
 	Fleet.case("succeeds in a script, and warns of its mistakes #extended", Fleet.jobs(1, options()), function(fleet, c)
@@ -201,58 +178,4 @@ describe("a label that makes a hook fail", function()
 			assert.equal(1, select(2, node:log():gsub("policy%.fault", "")))
 		end)
 	end
-end)
-
-describe("the engine", function()
-	local COMMENTED = '--!veena 2\n-- This once used "lib.copies".\nreturn (require "shipped.placement")'
-
-	local function engine(node)
-		for _, policy in ipairs(node:get("/v1/policies", 200).json.policies) do
-			if policy.kind == "placement" then return policy.engine end
-		end
-	end
-
-	Fleet.case("is chosen by a push, and shown", Fleet.jobs(1, options()), function(fleet, c)
-		local node, sh = fleet.node, fleet.sh
-		node:put("/v1/policies/placement", { source = COMMENTED }, 200)
-		assert.equal("current", engine(node))
-		node:put("/v1/policies/placement", { source = 'require "lib.copies" return (require "shipped.placement")' }, 200)
-		assert.matches("\nplacement[^\n]* 0%.3%.0", sh:ok("veena policy"))
-		sh:ok("veena policy rollback placement")
-		node:stop()
-		node:start()
-		assert.equal("current", engine(c:leader()))
-	end)
-
-	harness.case("of a file is chosen at each load", options(false), function(c)
-		local node, sh = c.nodes[1], shell(c)
-		sh:ok("mkdir policies")
-		sh:write("policies/placement.lua", 'require "lib.copies" return (require "shipped.placement")')
-		node:start { "--policy-dir", c.dir .. "/policies" }
-		harness.eventually(20000, "the first load", function() return engine(node) == "0.3.0" end)
-		sh:write("policies/placement.lua", COMMENTED)
-		harness.eventually(20000, "the second load", function() return engine(node) == "current" end)
-	end)
-
-	if not release.pre_layout_tree then return pending(release.missing) end
-	harness.case("of a stored policy survives an upgrade #extended", options(false), function(c)
-		local node = c.nodes[1]
-		node.program = release.pre_layout_tree .. "/build/veenad"
-		c:start()
-		node:put("/v1/policies/placement", { source = COMMENTED }, 200)
-		node:stop()
-		node.program = nil
-		node:start()
-		harness.eventually(20000, "the migration", function() return node:status().database.format == harness.FORMAT end)
-		assert.equal("0.3.0", engine(c:leader()))
-		node:patch("/v1/policies/placement", { params = { start = "first" } }, 200)
-		assert.equal("0.3.0", engine(node))
-		local sh = shell(c)
-		sh.variables = sh.variables .. " VEENA_USER=admin VEENA_PASSWORD=secret-password"
-		sh:ok("veena policy pull p && veena policy diff p --exit-code", "would move from the engine '0.3.0' to 'current'")
-		sh:ok("veena policy push p --no-check", "placement is at version 3;")
-		assert.equal("current", engine(node))
-		node:post("/v1/policies/placement/rollback", { version = 1 }, 200)
-		assert.equal("0.3.0", engine(node))
-	end)
 end)

@@ -35,8 +35,8 @@ describe("policy tools", function()
 			broker = function(_, id) return { tags = { rack = id:sub(1, 1) } } end })
 		local node = fleet.node
 		local veena = command_of(node)
-		assert.matches("no member has the tag rack=z", veena("policy set placement leader_site=z"))
-		veena([[policy set placement leader_site=b 'keep_apart=[ ["x", "y.*"] ]']])
+		assert.matches("no member has the tag rack=z", veena("policy set layout leader_site=z"))
+		veena([[policy set layout leader_site=b 'keep_apart=[ ["x", "y.*"] ]']])
 		local topic = node:post("/v1/topics", { name = "t", partitions = 6, replicas = 4 }, 201).json
 		local function led(id) return node:get("/v1/assignments?owner=" .. id, 200).json.assignments end
 		assert.same({ 3, 3 }, { #led("b1"), #led("b2") })
@@ -69,7 +69,8 @@ describe("policy tools", function()
 		assert.matches('key%s+"start"', veena("policy set placement"))
 		assert.matches('key%s+"7"', veena("policy set placement key=7"))
 		assert.matches("no parameter 'kye'", veena("policy set placement kye=zone", 1))
-		veena("policy set placement key=deal site_tag=region")
+		veena("policy set placement key=deal")
+		veena("settings set site_tag=region")
 		veena("policy push --no-check layout " .. dir .. "/layout.lua")
 		Fleet.build(c, { brokers = 1 })
 		veena("members label b1 region=eu")
@@ -102,17 +103,15 @@ describe("policy tools", function()
 	harness.case("show warnings, tracebacks and logs", ONE, function(c)
 		local node = c.nodes[1]
 		local veena = command_of(node)
-		local old = write(c.dir .. "/old.lua", [[return { admit = function(c, r)
-			c:members{ status = "up" } return not r.op:match("^member%."), r.op end }]])
+		local noisy = write(c.dir .. "/noisy.lua",
+			'return { admit = function(_, r) veena.warn("mind the gap") return true, r.op end }')
 		for _, words in ipairs{ "push admission", "push admission --dry-run", "try admission", "check --clusters 2" } do
-			local out = veena(("policy %s %s"):format(words, old))
-			assert.matches("warning: %a+.lua:2.*pattern.*warning: .*'up'", out)
-			assert.equal(2, select(2, out:gsub("warning:", "")), out)
+			local out = veena(("policy %s %s"):format(words, noisy))
+			assert.matches("warning: [^\n]*mind the gap", out)
+			assert.equal(1, select(2, out:gsub("warning:", "")), out)
 		end
 		local request = { op = "replicas.set", topic = "t" }
-		assert.equal("topic.alter", node:post("/v1/policies/admission/try", { request = request }, 200).json.reason)
-		assert.equal("replicas.set", node:post("/v1/policies/admission/try", { request = request,
-			source = "--!veena 2\nreturn { admit = function(_, r) return true, r.op end }" }, 200).json.reason)
+		assert.equal("replicas.set", node:post("/v1/policies/admission/try", { request = request }, 200).json.reason)
 
 		local bad = write(c.dir .. "/bad.lua",
 			"--!veena 2\nlocal function weigh() error('no') end\nreturn { plan = function() print('hi\\xff') weigh() end }")

@@ -4,8 +4,8 @@ local folder = require "cluster.policy_folder"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
 
-local PRIVATE = '--!veena 2\nrequire "engine.model"\nreturn (require "shipped.placement")\n'
-local WARNING = ":2: engine.model is private to the engine"
+local PRIVATE = '--!veena 2\nrequire "engine.budget"\nreturn (require "shipped.placement")\n'
+local WARNING = ":2: engine.budget is private to the engine"
 
 describe("a policy that requires a private module", function()
 	harness.case("gets one warning from each command, and passes --strict", folder.options(), function(c)
@@ -14,7 +14,7 @@ describe("a policy that requires a private module", function()
 		local dry = node:put("/v1/policies/placement?dry_run=true", { source = PRIVATE }, 200).json.intents[1]
 		assert.same({}, dry.warnings)
 		local detail = dry.warning_details[1]
-		assert.same({ "private_module", "engine.model", true }, { detail.code, detail.module, detail.advisory })
+		assert.same({ "private_module", "engine.budget", true }, { detail.code, detail.module, detail.advisory })
 		for _, command in ipairs {
 			"check placement.lua --clusters 1 --strict",
 			"try placement placement.lua --topic new",
@@ -32,7 +32,6 @@ describe("a policy that requires a private module", function()
 	end)
 
 	if not release.tree then return pending(release.missing) end
-	if release.format < 5 then return end -- --strict came with 0.5.0.
 
 	harness.case("passes --strict of the last release's command #extended", folder.options(), function(c)
 		local node, sh = folder.setup(c)

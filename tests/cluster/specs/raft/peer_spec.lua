@@ -18,7 +18,7 @@ local function hello(with)
 		addr = "127.0.0.1:1", nonce = ("n"):rep(32) }
 	for key, value in pairs(with or {}) do h[key] = value end
 	return string.pack("<I4I2BBI8I8", 0x636e6576, h.version, h.purpose, h.flags, h.cluster, h.incarnation) .. h.nonce
-		.. string.pack("<I4s1s2", 99, h.name, h.addr)
+		.. string.pack("<I4s1s2", 169, h.name, h.addr)
 end
 
 local function proof(secret, side, first, second)

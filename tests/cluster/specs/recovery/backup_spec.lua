@@ -167,7 +167,7 @@ describe("backup", function()
 					records = { topics = 5 } }, "it is damaged"
 			end
 			local kit = { need_data = function() end, finish = function(_, report, _, show) show(json.decode(report)) end }
-			require "veena.verbs_backup"(function(v)
+			require "veena.commands.backup"(function(v)
 				if v.name == "restore" then v.run(nil, { args = { "f" }, options = {} }) end
 			end, kit)]])):close()
 		local pipe = assert(io.popen(("%s run %s 2>&1"):format(VEENA, path)))

@@ -6,8 +6,6 @@ local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 
 local ALONE = { nodes = 1, alone = true, flags = { "--own-partitions", "off" } }
--- Before format 7, a deletion leaves no record, as one that is older than a day.
-local WITHOUT_RECORDS = { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "162" } }
 local TAGS = { b1 = { tier = "gold" } }
 local LATE = { topic = "late", topic_id = "0123456789abcdef" }
 
@@ -88,15 +86,6 @@ describe("a release while a broker has not reported", function()
 		site.sh:ok("veena recovery adopt && veena --yes recovery finish")
 		assert.same({ "b2", "b2" }, { site:row("moved").owner_id, site:row("late").owner_id })
 	end)
-
-	harness.case("uses the ordinary resume before format 6",
-		{ nodes = 1, alone = true, flags = { "--own-partitions", "off", "--max-entry-type", "154" } }, function(c)
-			local site = begin(c, "b1")
-			site:create("t", 1, 1)
-			site:restore()
-			site.sh:ok("veena --yes recovery release", "0 still held")
-			assert.not_matches("before its leader", site.sh:ok("veena log", "resume t/0 on b1"))
-		end)
 
 	harness.case("starts a partition empty only once the loss is accepted, even on a named leader", ALONE, function(c)
 		local site = release(c)
@@ -291,7 +280,7 @@ describe("guessed settings", function()
 		for _, command in ipairs { "status", "adopt", "status", "finish --dry-run" } do
 			local out = site.sh:ok("veena recovery " .. command)
 			for _, remedy in ipairs { "raised --replicas N", "raised --min-in-sync N", "late --replicas N",
-				"late --min-in-sync 2", "late --retention-ms", "late --labels" } do
+				"late --retention-ms", "late --labels" } do
 				assert.matches("veena topics alter " .. remedy, out, 1, true)
 			end
 			assert.not_matches("alter same", out)
@@ -299,7 +288,10 @@ describe("guessed settings", function()
 			assert.matches("raised +replicas +2 +brokers store 3 logs, but moves also leave logs", out)
 			assert.not_matches("raised [^\n]*guessed", out)
 		end
-		site.sh:ok("veena topics alter late --min-in-sync 2 --retention-ms 7d --labels team=a")
+		harness.eventually(20000, "the default minimum", function()
+			return site.node:get("/v1/topics/late", 200).json.min_in_sync == 2
+		end)
+		site.sh:ok("veena --yes topics alter late --retention-ms 7d --labels team=a")
 		local left = site.node:get("/v1/recovery?topic=late", 200).json.settings
 		assert.same({ 1, "replicas" }, { #left, left[1].setting })
 		site.sh:ok("veena --yes recovery finish", "raised --replicas N")
@@ -317,10 +309,10 @@ describe("guessed settings", function()
 		site.sh:ok("veena recovery status", "check the settings below; then")
 	end)
 
-	harness.case("include those of a topic that was created again with fewer replicas", WITHOUT_RECORDS, function(c)
+	harness.case("include those of a topic that was created again with fewer replicas", ALONE, function(c)
 		local site = begin(c, "b1", "b2", "b3")
-		local old = site:create("t", 1, 3)
-		site.sh:ok("veena --yes topics delete t && veena topics create t -p 1 -r 1 && veena recovery hold")
+		local old = { topic = "t", topic_id = LATE.topic_id } -- The servers have no record of it.
+		site.sh:ok("veena topics create t -p 1 -r 1 && veena recovery hold")
 		for _, id in ipairs { "b1", "b2", "b3" } do site:report(id, { log(old, 0, 5, 1) }) end
 		site.sh:ok("veena --yes recovery adopt t --id " .. old.topic_id, "t --replicas N")
 		site.sh:ok("veena recovery status", "t --replicas N")
@@ -519,17 +511,20 @@ describe("veena topics undelete", function()
 			assert.equal(90 * 86400000, site.node:get("/v1/topics/live", 200).json.retention_ms)
 		end)
 
-	harness.case("does not list a setting as guessed that the file confirms", WITHOUT_RECORDS, function(c)
+	harness.case("does not list a setting as guessed that the file confirms", ALONE, function(c)
 		local site = begin(c, "b1")
-		local logs = { log(site:create("t", 1, 1), 0, 5), log(site:create("u", 1, 1), 0, 5) }
-		site.sh:ok("veena dump >dump && veena --yes topics delete t && veena --yes topics delete u")
+		site.sh:ok("veena topics create t -p 1 -r 1 && veena dump >dump && veena --yes topics delete t")
+		-- The servers have no record of these ids, as of topics that were deleted more than a day ago.
+		local t, u = { topic = "t", topic_id = ("a"):rep(16) }, { topic = "u", topic_id = ("b"):rep(16) }
+		local logs = { log(t, 0, 5), log(u, 0, 5) }
 		site.sh:write("short", '{"kind":"topic","name":"t","replicas":1}')
-		undelete(site, "u", logs)
-		assert.matches("alter t %-%-replicas", undelete(site, "t", logs))
+		undelete(site, "u --id " .. u.topic_id, logs)
+		assert.matches("alter t %-%-replicas", undelete(site, "t --id " .. t.topic_id, logs))
 		local out = undelete(site, "t --from short", logs)
 		assert.matches("alter t %-%-labels.*exit=0", out)
 		assert.not_matches("alter t %-%-replicas", out)
-		out = undelete(site, "t --from dump", logs)
+		assert.matches("needs %-%-yes.*older than 7d.*exit=2", undelete(site, "t --from dump", logs))
+		out = undelete(site, "t --from dump --yes", logs)
 		assert.matches("alter u %-%-replicas.*exit=0", out)
 		assert.not_matches("alter t %-%-", out)
 		assert.not_matches("and %d+ more", out)

@@ -365,7 +365,7 @@ end
 local function create_fixed(c, agents, min_in_sync)
 	redis.begin(c, agents)
 	datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
-	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = min_in_sync }, 201)
+	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = min_in_sync or 1 }, 201)
 	c.values = {}
 	return redis.wait_copied(c)
 end
@@ -796,7 +796,7 @@ describe("Redis agents", function()
 		for _, outcome in ipairs { "they return", "the topic is unclean" } do
 			redis.case("after a restore, wait for hosts that the backup lacks until " .. outcome, function(c)
 				redis.begin(c, 1)
-				datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3 }, 201)
+				datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 1 }, 201)
 				redis.primary(c, "kv-0")
 				local restore, late = back_up(c), { "r2", "r3" }
 				for i, port in ipairs(proc.free_ports(#late)) do

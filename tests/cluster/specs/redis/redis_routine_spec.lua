@@ -136,15 +136,64 @@ describe("a Redis shard", function()
 		eventually(40000, "no notice", function() return not c.nodes[1]:get("/v1/health").body:find("broker_warning") end)
 	end)
 
-	redis.case("shows a topic that is also placed on another kind of broker", function(c)
-		begin(c, { replicas = 1 }, "")
+	redis.case("shares no topic with another kind of broker", function(c)
+		begin(c, { replicas = 1 }, "", nil, 2)
+		local node = c.nodes[1]
 		Fleet.build(c, { datanodes = 1 })
-		datanodes.post(c, "/v1/topics", { name = "mixed", partitions = 1, replicas = 2 }, 201)
-		eventually(40000, "the notice", function()
-			local body = c.nodes[1]:get("/v1/health").body
-			return body:find("mixed is on both Redis agents and other brokers; label every Redis topic"), body
-		end)
-		assert.not_matches("kv is on both", harness.read(c.dir .. "/r1.agent.log"))
+		local function holders(topic)
+			local ids = {}
+			for _, a in ipairs(datanodes.get(c, ("/v1/topics/%s/assignments"):format(topic)).assignments) do
+				for _, replica in ipairs(a.replicas or { { id = a.owner_id } }) do ids[replica.id] = true end
+			end
+			return ids
+		end
+		datanodes.post(c, "/v1/topics", { name = "log", partitions = 4, replicas = 2 }, 201)
+		datanodes.post(c, "/v1/topics", { name = "cache", partitions = 3, labels = { driver = "redis" } }, 201)
+		assert.same({ b1 = true }, holders("log"))
+		assert.same({ r1 = true, r2 = true }, holders("cache"))
+		assert.equal(2, datanodes.get(c, "/v1/topics/cache").replicas)
+
+		local move = datanodes.command(c, os.getenv("VEENA") or "build/veena", "admin", "moves set kv/0 b1")
+		assert.matches("b1 is not a Redis agent, but kv is on Redis agents", select(2, pcall(release.run, "%s",
+			table.concat(move, " "))))
+		assert.not_matches("broker_warning", node:get("/v1/health").body)
+	end)
+
+	-- A broker that changes its tag stands in for one with which release 0.8.0 has shared a topic.
+	redis.case("sends no password to a replica that is not an agent", function(c)
+		local listener = assert(socket.bind("127.0.0.1", 0))
+		local _ <close> = setmetatable({}, { __close = function() listener:close() end })
+		local fleet = Fleet.build(c, { timeouts = false })
+		fleet:add_broker("lab", { addr = "127.0.0.1:" .. proc.free_ports(1)[1], tags = { driver = "redis" } })
+		redis.begin(c, 1)
+		datanodes.post(c, "/v1/topics", { name = "kv", partitions = 4, replicas = 2 }, 201)
+		fleet:add_broker("lab", { addr = "127.0.0.1:" .. select(2, listener:getsockname()), tags = { driver = "log" } })
+		redis.wait_logged(c, "r1", "lab is not a Redis agent")
+		listener:settimeout(1)
+		assert.is_nil((listener:accept()))
+	end)
+
+	redis.case("keeps a user with rules on keys from changing all keys", function(c)
+		local users = APP .. "reader a %R~* ~key* +@all\ncleaner a ~key* +flushdb +@all\nowner a ~* +@all\n"
+		local port = begin(c, { replicas = 1 }, "", users)
+		assert.equal("lib", call(port, { "FUNCTION", "LOAD",
+			"#!lua name=lib\nredis.register_function('wipe', function() return redis.call('FLUSHALL') end)" }))
+		local commands = { { "FLUSHDB" }, { "FLUSHALL", "ASYNC" }, { "SWAPDB", 0, 1 },
+			{ "EVAL", "return redis.call('FLUSHALL')", 0 }, { "FCALL", "wipe", 0 }, { "SET", "key", 1 } }
+		local function list_allowed(login)
+			local names = {}
+			for _, command in ipairs(commands) do
+				local logged_in, reply = redis.raw(port, login, command)
+				assert.equal("OK", logged_in)
+				if reply == "OK" then table.insert(names, command[1]) end
+			end
+			return table.concat(names, " ")
+		end
+		assert.equal("SET", list_allowed(AS_APP))
+		assert.equal("SET", list_allowed { "AUTH", "reader", "a" })
+		assert.equal("1", call(port, { "GET", "probe" }))
+		assert.equal("FLUSHDB SET", list_allowed { "AUTH", "cleaner", "a" })
+		assert.equal("FLUSHDB FLUSHALL SWAPDB EVAL FCALL SET", list_allowed { "AUTH", "owner", "a" })
 	end)
 
 	redis.case("has a restarted replica in sync only once it could take over", function(c)

@@ -279,6 +279,17 @@ describe("Redis agents", function()
 		pending("upgrade from the previous release: " .. release.missing)
 	end
 
+	redis.case("refuse an agent that knows no marks", function(c)
+		redis.begin(c, 1)
+		datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 1 }, 201)
+		local port = redis.primary(c, "kv-0")
+		local request = ('{"key":"kv-%s-0","id":"r9","to":"r1","epoch":1000}'):format(row(c).topic_id)
+		for _, action in ipairs { "seal", "lend", "follow" } do
+			assert.matches("r9 is older than 0.4.0; upgrade it", call(c.sentinels[1], { "VEENA", action, request }).err)
+		end
+		assert.equal("OK", call(port, { "SET", "unsealed", 1 }))
+	end)
+
 	redis.case("require the password, and move and delete a shard without replicas", function(c)
 		redis.begin(c, 2)
 		datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 1 }, 201)

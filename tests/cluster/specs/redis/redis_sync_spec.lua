@@ -59,7 +59,7 @@ loop.run(function()
 	s.lock()
 	loop.spawn(function() loop.sleep(20) os.exit(0) end)
 	for action, epoch in pairs { follow = 3, seal = 2, lend = 2 } do
-		print(peers.serve(node, action, ('{"key":"t-0","id":"b","to":"a","epoch":%d}'):format(epoch)))
+		print(peers.serve(node, action, ('{"key":"t-0","id":"b","to":"a","epoch":%d,"has_marks":true}'):format(epoch)))
 	end
 	os.exit(0)
 end)]]

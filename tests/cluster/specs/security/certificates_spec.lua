@@ -44,6 +44,28 @@ describe("veena init", function()
 		assert.matches("created a new CA", run("rm %s/ca.pem && %s init %s --renew", dir, VEENA, dir))
 		assert.not_matches("created a new CA", run("%s init %s --renew", VEENA, dir))
 	end)
+
+	harness.case("issues and renews the certificates of Redis agents", { nodes = 1, start = false }, function(c)
+		local dir = c.dir .. "/cluster"
+		assert_fails(2, "earlier run", "%s init %s --redis r1=192.0.2.9", VEENA, dir)
+		run("%s init %s 192.0.2.1 --san meta.example", VEENA, dir)
+		for hosts, words in pairs { ["192.0.2.9"] = "ID=HOST", ["n1=192.0.2.9"] = "already used", ["ca=a"] = "generated" } do
+			assert_fails(2, words, "%s init %s --redis %s", VEENA, dir, hosts)
+		end
+		run("%s init %s --redis r1=192.0.2.8 && %s init %s --redis r1=192.0.2.9 --san proxy.example",
+			VEENA, dir, VEENA, dir)
+		assert_fails(2, "already used", "%s init %s r1=192.0.2.2", VEENA, dir)
+		assert.equal("ca.pem\nr1.key\nr1.pem\n", run("ls %s/r1", dir))
+		local function show() return run("openssl x509 -text -in %s/r1/r1.pem", dir) end
+		local before = show()
+		assert.not_matches("meta.example", before)
+		run("%s init %s --renew", VEENA, dir)
+		assert.not_equal(before, show())
+		assert.matches("proxy.example", show())
+		assert.matches("DNS:meta.example\n", run("openssl x509 -text -in %s/n1/n1.pem", dir))
+		run("cd %s && openssl verify -CAfile ca.pem -verify_ip 192.0.2.9 r1/r1.pem", dir)
+		assert.equal("", run("find %s -perm /077", dir))
+	end)
 end)
 
 describe("certificates", function()

@@ -101,16 +101,16 @@ describe("tokens", function()
 end)
 
 describe("the admin password", function()
-	harness.case("is logged at any level, and can be reset through one node", { nodes = 2, start = false }, function(c)
+	harness.case("is generated into a file, and can be reset through one node", { nodes = 2, start = false }, function(c)
 		c.auth_flags = { "--auth", "on", "--log-level", "error" }
 		for i, text in ipairs { SECRET, BOM .. SECRET .. " \r\n\r\n" } do
 			write(c.dir .. "/secret" .. i, text)
 			c.nodes[i].flags = { "--cluster-secret-file", c.dir .. "/secret" .. i }
 		end
 		c:start()
-		c.credentials = "admin:" .. eventually(5000, "the password is logged", function()
-			return (c.nodes[1]:log() .. c.nodes[2]:log()):match("admin_made[^\n]* password=(%S+)")
-		end)
+		local first = assert(io.open(c.nodes[1].data .. "/admin-password") or io.open(c.nodes[2].data .. "/admin-password"))
+		c.credentials = "admin:" .. first:read("l")
+		first:close()
 		local other, node = c:leader(), c:follower()
 		write(c.dir .. "/recovery", "temporary\n")
 		write(c.dir .. "/new", BOM .. "new\r\n")
@@ -122,66 +122,5 @@ describe("the admin password", function()
 		node:get("/v1/users", 401, harness.as("admin:temporary"))
 		node:get("/v1/users", 200, harness.as("admin:new"))
 		node:get("/v1/users", 200, harness.as("admin:" .. BOM .. "new\r"))
-	end)
-end)
-
-describe("files with a BOM and CRLF", function()
-	local name = "keep the logins, remotes and links that 0.1.0 derived from them"
-	if not release.veenad then return pending(name .. ": " .. release.missing) end
-	if release.format > 1 then return end -- `make faults` runs the rest against 0.1.0.
-
-	harness.case(name, { nodes = 2, auth = PASSWORD, start = false }, function(c)
-		local n1, n2 = table.unpack(c.nodes)
-		local function add_remote(remote)
-			eventually(10000, "the remote is created", function()
-				return n1:post("/v1/remotes", { name = remote, url = "https://" .. remote .. ".example", username = "u",
-					password = ("p"):rep(32) }, 201)
-			end)
-		end
-		local function assert_decrypts(node, remote)
-			for _, row in ipairs(node:get("/v1/remotes/" .. remote .. "?consistency=strong", 200).json.nodes) do
-				if row.node == node.id then return assert.equal("ready", row.state) end
-			end
-			error("no row for " .. node.id)
-		end
-		local function restart(node)
-			node:stop()
-			node.program = nil
-			node:start():wait_ready()
-		end
-		write(c.dir .. "/secret", BOM .. SECRET .. "\r\n\r\n")
-		write(c.dir .. "/admin-password", BOM .. PASSWORD .. "\r\n")
-		c.credentials = "admin:" .. BOM .. PASSWORD .. "\r"
-		n1.program, n2.program = release.veenad, release.veenad
-		c:start()
-		add_remote("old")
-
-		restart(n1)
-		eventually(10000, "n1 leads", function()
-			return c:leader() == n1 or not n1:post("/v1/cluster/leader", { to = "n1" })
-		end)
-		add_remote("mixed")
-		assert.equal("held_back", n1:post("/v1/tokens", { username = "admin" }, 412).json.code)
-		for _, node in ipairs(c.nodes) do
-			assert_decrypts(node, "old")
-			assert_decrypts(node, "mixed")
-			for _, program in ipairs { VEENA, release.veena } do
-				run("%s --url 127.0.0.1:%d users", release.cli(c, program), node.http_port)
-			end
-			assert.is_nil(node:log():find("auth.failed", 1, true))
-			assert.is_nil(node:log():find("different cluster secret", 1, true))
-		end
-
-		-- After re-encryption the file can be corrected, one node at a time.
-		restart(n2)
-		eventually(10000, "the migration ends", function()
-			return c:leader():status().database.format == harness.FORMAT
-		end)
-		assert_decrypts(n2, "old")
-		eventually(10000, "re-encryption", function() return run("%s remotes reencrypt", release.cli(c, VEENA)) end)
-		write(c.dir .. "/secret", SECRET)
-		restart(n2)
-		assert_decrypts(n2, "old")
-		assert_decrypts(n1, "mixed")
 	end)
 end)

@@ -96,6 +96,9 @@ describe("a move", function()
 		target["X-Veena-Session"] = register(c, "b2")
 		node:post("/v1/topics/t/partitions/0/move", { topic_id = topic.id, target = "b2" }, 202)
 		node:post(path, "{}", 403, target)
+		-- An admission policy binds the operator, but cannot keep a source frozen.
+		node:put("/v1/policies/admission", { source = "return { admit = function() return false end }" }, 200)
+		assert.equal("refused_by_policy", node:post(path, "{}", 403).json.code)
 		node:post(path, "{}", 202, source)
 		-- A source whose abort arrives after the completion is no longer the owner either.
 		assert.equal("no_move", node:post(path, "{}", 404, target).json.code)

@@ -40,10 +40,10 @@ local function percentile(times, p)
 end
 
 describe("a node asks who is there", function()
-	harness.case("on every path but three", ONE, function(c)
+	harness.case("on every path but the probes", ONE, function(c)
 		local node = c.nodes[1]
 		for _, path in ipairs { "/v1/topics", "/v1/topics/a", "/v1/status", "/v1/users", "/v1/cluster/members",
-			"/", "/nothing", "/metrics/x" } do
+			"/", "/nothing", "/metrics" } do
 			local r = node:get(path, 401, NOBODY)
 			assert.equal("unauthenticated", r.json.code)
 			assert.matches("^Basic realm=", r.headers["www-authenticate"])
@@ -51,7 +51,7 @@ describe("a node asks who is there", function()
 		-- before the body, its type or the method are looked at
 		assert.equal(401, node:post("/v1/topics", "{", nil, NOBODY).status)
 		assert.equal(401, node:patch("/v1/status", "{}", nil, NOBODY).status)
-		for _, path in ipairs { "/healthz", "/readyz", "/metrics" } do node:get(path, 200, NOBODY) end
+		for _, path in ipairs { "/healthz", "/readyz" } do node:get(path, 200, NOBODY) end
 		node:get("/nothing", 404)
 		node:get("/v1/topics", 200)
 	end)
@@ -67,20 +67,59 @@ describe("a node asks who is there", function()
 		assert.is_nil(node:log():find(ADMIN, 1, true))
 	end)
 
-	harness.case("and makes a password where none was given, and says it once", ONE_STOPPED, function(c)
+	harness.case("and names no server to a caller without a login", ONE, function(c)
+		local node = c.nodes[1]
+		for _, path in ipairs { "/healthz", "/readyz", "/metrics", "/v1/status", "/" } do
+			local r = node:get(path, nil, NOBODY)
+			assert.equal("-", r.headers["x-veena-node"])
+			assert.not_equal(node.id, r.headers["x-veena-leader"])
+			assert.is_nil(r.body:find(node.id, 1, true))
+		end
+		local headers = node:get("/v1/topics", 200).headers
+		assert.same({ node.id, node.id }, { headers["x-veena-node"], headers["x-veena-leader"] })
+	end)
+
+	harness.case("and shows its metrics only to an observer", ONE, function(c)
+		local node = c.nodes[1]
+		make_user(node, "ann", "right", "consume:*")
+		make_user(node, "prometheus", "right", "observe")
+		node:get("/metrics", 403, as("ann:right"))
+		assert.matches("veena_raft_has_leader 1", node:get("/metrics", 200, as("prometheus:right")).body)
+	end)
+
+	harness.case("and makes a password where none was given, in a file that the log names", ONE_STOPPED, function(c)
 		local node = c.nodes[1]
 		c.auth_flags = { "--auth", "on" }
 		node:start():wait_ready()
-		local made = harness.eventually(5000, "the password is in the log", function()
-			return node:log():match("auth%.admin_made .-password=(%S+)")
+		local path = harness.eventually(5000, "the log names the file", function()
+			return node:log():match('auth%.admin_made .-file="(.-)"')
 		end)
+		local made = harness.read(path):match("^(%S+)\n$")
 		assert.equal(32, #made)
 		node:get("/v1/users", 200, as("admin:" .. made))
 		node:stop()
 		node:start():wait_ready()
 		node:get("/v1/users", 200, as("admin:" .. made))
-		local _, count = node:log():gsub("password=", "")
-		assert.equal(1, count)
+		assert.is_nil(node:log():find(made, 1, true))
+	end)
+
+	harness.case("and admits no server without a cluster secret", { nodes = 1, joiners = 1, start = false }, function(c)
+		local node, joiner = table.unpack(c.nodes)
+		c.auth_flags = { "--auth", "on" }
+		node:start():wait_ready()
+		c.credentials = "admin:" .. harness.read(node.data .. "/admin-password"):match("%S+")
+		c.auth_flags = { "--auth", "off" }
+		joiner:start():wait_said("join.refused")
+		harness.eventually(10000, "the joiner names the remedy", function()
+			local text = joiner:get("/v1/topics", 503).json.error
+			return text:find("--cluster-secret-file", 1, true), text
+		end)
+		local server = { id = joiner.id, cluster_addr = "127.0.0.1:" .. joiner.cluster_port }
+		harness.eventually(10000, "an operator is refused too", function()
+			local r = node:post("/v1/cluster/servers", server)
+			return r.json.code == "no_cluster_secret", r.body
+		end)
+		assert.same({}, lines_of(node, "member.admitted"))
 	end)
 
 	harness.case("and refuses a sixth wrong password for a while", ONE, function(c)

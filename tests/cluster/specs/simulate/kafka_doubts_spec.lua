@@ -1,4 +1,4 @@
--- A strict plan for Kafka fails if its input gives a reason to doubt the result, and only then.
+-- A plan for Kafka fails if its input gives a reason to doubt the result, and only then.
 
 local harness = require "cluster.harness"
 local json = require "dkjson"
@@ -37,12 +37,12 @@ local function assert_doubt(sh, options, code, pattern)
 	assert.matches("incomplete: " .. pattern, warnings)
 	assert.matches("add --accept " .. code, report.incomplete[1], 1, true)
 	assert.is_nil(file)
-	assert.is_table(select(3, plan(sh, options)))
+	assert.is_nil(select(3, plan(sh, options, 1)))
 	plan(sh, options .. " --strict --accept " .. (code == "unlisted" and "constraints" or "unlisted"), 1)
 	assert_passes(sh, options .. " --accept " .. code)
 end
 
-describe("a strict plan for Kafka", function()
+describe("a plan for Kafka", function()
 	case("doubts a drain if the broker stores a replica that the list does not give it", function(sh)
 		for _, name in ipairs { "hidden-0", "t-1", "t-2" } do
 			for _, is_future in ipairs { false, true } do
@@ -53,7 +53,7 @@ describe("a strict plan for Kafka", function()
 		end
 		assert_passes(sh, "--drain 3 --minimal")
 		assert_passes(sh, "--replicas t=3 --minimal")
-		assert.matches("invalid %-%-accept 'all'; expected one of unlisted", select(2, sh:start(
+		assert.matches("invalid %-%-accept 'all'; expected one of drain", select(2, sh:start(
 			"veena simulate --from topics --members brokers --accept all")()))
 	end)
 
@@ -66,7 +66,7 @@ describe("a strict plan for Kafka", function()
 	case("blames a difference between the files on a reassignment in progress", function(sh)
 		save(sh, rows_of("1,3,2/1,2/Adding Replicas: 3\tRemoving Replicas: 2"), BROKERS)
 		local incomplete = plan(sh, DRAIN .. " --strict --accept unlisted", 1).incomplete
-		assert.same(incomplete, plan(sh, DRAIN).incomplete)
+		assert.same(incomplete, plan(sh, DRAIN, 1).incomplete)
 		assert.matches("still reassigning t/0", incomplete[1])
 	end)
 

@@ -99,21 +99,21 @@ describe("a plan for Kafka", function()
 
 	case("is incomplete while a partition keeps a broker that is down, which never comes to lead it", function(sh)
 		save(sh, rows_of("3,4,1/3,1", "3,1,2"), "1 a\n2 b\n3 c\n5 c")
-		local report, warnings, file = plan(sh, "--drain 3 --minimal --batches b")
+		local report, warnings, file = plan(sh, "--drain 3 --minimal --batches b --accept down-broker")
 		assert.same({ 1, 4, 5 }, sorted(file["t/0"]))
 		assert.not_equal(4, file["t/0"][1])
 		assert.matches("incomplete: 1 partition would keep a replica on a broker that is down, such as t/0", warnings)
 		assert.same({ nil, "4" }, { report.batches[1].awaits, report.batches[2].awaits })
 	end)
 
-	case("says that a drain is incomplete, and fails with --strict", function(sh)
+	case("says that a drain is incomplete, and fails unless that is accepted", function(sh)
 		local rows = rows_of("1,2,3", "4/")
 		rows[2].topic = "u"
 		save(sh, rows, "1 a\n2 b\n3 c")
-		local _, warnings, file = plan(sh, "--drain 3 --drain 4")
+		local _, warnings, file = plan(sh, "--drain 3 --drain 4 --accept drain")
 		assert.matches("incomplete: broker 3 keeps 1 replica\n.*incomplete: broker 4 keeps 1 replica\n", warnings)
 		assert.is_table(file)
-		_, warnings, file = plan(sh, "--drain 3 --strict --batches b", 1)
+		_, warnings, file = plan(sh, "--drain 3 --batches b", 1)
 		assert.matches("was not written, because the plan is incomplete", warnings)
 		assert.is_nil(file)
 		sh:ok("test ! -e b")
@@ -134,9 +134,9 @@ describe("a plan for Kafka", function()
 		local report, _, file = plan(sh, "--replicas t=2 --minimal --strict")
 		assert.same({ { 2, 3 }, { 1, 2 }, 2 }, { sorted(file["t/0"]), sorted(file["t/1"]), #file["t/2"] })
 		assert.same({ 0, 3, 0 }, { #report.moves, report.removed_replicas, report.after.under_replicated })
-		assert.matches("t would reject writes with 1, because its min.insync.replicas is 2",
+		assert.matches("with 1 replica, t would be below its min.insync.replicas of 2",
 			select(2, plan(sh, "--replicas t=1", 1)))
-		assert.matches("incomplete: 3 partitions of t would not have 5", select(2, plan(sh, "--replicas 't*=5'")))
+		assert.matches("incomplete: 3 partitions of t would not have 5", select(2, plan(sh, "--replicas 't*=5'", 1)))
 	end)
 
 	case("keeps the racks of a partition that loses a replica, or says that it cannot", function(sh)
@@ -144,7 +144,7 @@ describe("a plan for Kafka", function()
 		local report = plan(sh, "--replicas t=2 --drain 6 --minimal --strict")
 		assert.same({ 2, 0 }, { #report.moves, report.after.site_violations })
 		save(sh, rows_of("1,2,4/1,4", "1,4,7"), "1 a\n5 b\n4 a\n7 a")
-		assert.matches("1 partition would lose a rack, such as t/0", select(2, plan(sh, "--replicas t=2 --minimal")))
+		assert.matches("1 partition would lose a rack, such as t/0", select(2, plan(sh, "--replicas t=2 --minimal", 1)))
 		assert.equal(0, plan(sh, "--replicas t=2 --goal sites --strict").after.site_violations)
 	end)
 
@@ -152,11 +152,11 @@ describe("a plan for Kafka", function()
 		local brokers = "1 a\n2 b\n3 c\n4 a\n5 b\n6 c"
 		save(sh, rows_of("1,2,3", "4,5,6"), brokers)
 		for _, options in ipairs { "--minimal", "--goal sites", "" } do
-			local _, warnings = plan(sh, "--drain rack=c --strict --batches b " .. options, 1)
+			local _, warnings = plan(sh, "--drain rack=c --batches b " .. options, 1)
 			assert.matches("2 partitions would lose a rack, such as t/%d; the remaining brokers are in only 2 racks", warnings)
 			sh:ok("test ! -e b")
 		end
-		assert.equal(2, #plan(sh, "--drain rack=c --minimal").moves)
+		assert.equal(2, #plan(sh, "--drain rack=c --minimal --accept lost-rack").moves)
 		plan(sh, "--drain rack=c --replicas t=2 --minimal --strict")
 		save(sh, rows_of("1,3", "5,6"), brokers)
 		plan(sh, "--drain rack=c --minimal --strict")
@@ -164,7 +164,7 @@ describe("a plan for Kafka", function()
 
 	case("loses no rack by replacing an unlisted dead broker in a cluster with few racks", function(sh)
 		for _, brokers in ipairs { "1 a\n2 b\n3 a\n5 b", "1 a\n2 a\n3 a\n5 a", "1\n2\n3\n5" } do
-			save(sh, rows_of("1,2,4/1,2", "3,2,4/3,2"), brokers)
+			save(sh, rows_of("1,2,4/1,2", "3,2,4/3,2", "1,2,3"), brokers)
 			assert.equal(2, #plan(sh, "--drain 4 --minimal --strict").moves)
 		end
 	end)
@@ -221,15 +221,43 @@ describe("a plan for Kafka", function()
 end)
 
 describe("the batches of a plan for Kafka", function()
-	case("replace those of an earlier plan", function(sh)
+	case("follow their limits, and spare other files", function(sh)
 		save(sh, rows_of("1,2", "1,2", "1,2"), "1 a\n2 b\n3 b")
-		plan(sh, "--drain 2 --minimal --batches b --batch-moves 1")
-		sh:ok("touch b/notes && ls b | xargs", "batch-001.json batch-002.json batch-003.json notes run.sh")
+		sh:ok("mkdir b && touch b/notes")
 		local report, warnings = plan(sh, "--drain 2 --minimal --batches b/ --batch-bytes 2000")
 		sh:ok("ls -A b | xargs", "batch-001.json batch-002.json notes run.sh undo\n")
 		sh:ok("ls -A b/undo | xargs", "before-001.json before-002.json\n")
 		assert.same({ "b/batch-002.json", 1000, "" }, { report.batches[2].file, report.batches[2].bytes, warnings })
-		assert.matches("limits are exceeded in 3 files", select(2, plan(sh, "--drain 2 --batches b --batch-bytes 999")))
+		assert.matches("limits are exceeded in 3 files", select(2, plan(sh, "--drain 2 --batches c --batch-bytes 999")))
+	end)
+
+	case("have at most 1,000 partitions, also if they copy nothing", function(sh)
+		local rows = {}
+		for i = 1, 2400 do rows[i] = { topic = "t" .. i // 100, partition = i % 100, replicas = { 1, 2 }, bytes = 1 } end
+		save(sh, rows, "1 a\n2 b")
+		local function list_sizes(options)
+			local sizes = {}
+			for i, batch in ipairs(plan(sh, "--goal leaders " .. options).batches) do sizes[i] = batch.partitions end
+			return sizes
+		end
+		local sizes = list_sizes("--batches b")
+		assert.same({ 2, 1000 }, { #sizes, sizes[1] })
+		assert.same({ 500, 500, sizes[2] }, list_sizes("--batches c --batch-partitions 500"))
+		assert.matches("at most 1000", select(2, plan(sh, "--batches d --batch-partitions 1001", 2)))
+	end)
+
+	case("fail if a rule needs more partitions in one than the limit", function(sh)
+		save(sh, rows_of("1,2", "1,3"), "1 a\n2 b\n3 b")
+		sh:write("layout.lua", [[--!veena 2
+			return require("shipped.layout").with({ name = "swap", forbids = function(_, p, m)
+				return m.id == (p.partition == 0 and "2" or "3")
+			end }, { name = "one", problem = "is crowded", cost = function(plan, p, m)
+				return m.id ~= "1" and plan:count(m, p.topic) or 0
+			end })]])
+		local options = "layout.lua --goal swap --set leaders=off --batches b --batch-partitions 1"
+		assert.matches("batch 1 would have 2 partitions, and the limit is 1; a smaller batch would break the rule one",
+			select(2, plan(sh, options, 1)))
+		assert.equal(2, plan(sh, options .. " --accept large-batch").batches[1].partitions)
 	end)
 
 	case("do not fill a broker before another replica has left it", function(sh)
@@ -261,7 +289,8 @@ describe("the batches of a plan for Kafka", function()
 			end
 			for _, broker in ipairs(brokers) do broker.is_down = is_down[broker.id] end
 			save(sh, rows, brokers)
-			local report, _, file = plan(sh, request .. " --batches b --batch-moves 3 --batch-bytes 30GiB")
+			local report, _, file = plan(sh, request .. " --batch-moves 3 --batch-bytes 30GiB --batches b" .. seed ..
+				planner.ACCEPT_UNMET)
 			local batches, context = read_batches(sh, report), ("seed %d, %s"):format(seed, request)
 			local copied, loads = 0, {}
 			for _, row in ipairs(rows) do

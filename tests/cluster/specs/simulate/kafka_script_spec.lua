@@ -1,4 +1,4 @@
--- The folder that the Kafka planner writes: how it replaces an earlier one, and what its script does.
+-- The folder that the Kafka planner writes: how it spares an earlier one, and what its script does.
 
 local harness = require "cluster.harness"
 local json = require "dkjson"
@@ -15,6 +15,7 @@ local function prepare(sh, options)
 	save(sh, rows_of("1,2", "1,2"), "1 a\n2 b\n3 b")
 	plan(sh, "--drain 2 --minimal --set leaders=off --batches b " .. (options or "--batch-moves 1"))
 	sh:ok("mkdir bin && ln -s /bin/true bin/sleep")
+	sh:write("bin/kafka-configs.sh", "#!/bin/sh\n")
 	sh:write("drained", kafka_files.describe(rows_of("1,3", "1,3")))
 	sh:write("bin/kafka-topics.sh", [[#!/bin/sh
 		grep -q "$(ls batch-*.json | tail -n 1) --elect" "$HOME/calls" && exec cat "$HOME/drained"
@@ -58,10 +59,11 @@ describe("the script of a plan for Kafka", function()
 		plan(sh, "--drain 2 --minimal --batches b --batch-moves 1")
 		sh:ok("mkdir bin && ln -s /bin/true bin/sleep")
 		sh:write("drained", shown("1,3", "1,3"))
+		sh:write("bin/kafka-configs", "#!/bin/sh\n")
 		sh:write("bin/kafka-topics", [[#!/bin/sh
 			echo "$*" >>"$HOME/calls"
 			if grep -q "002.json --verify" "$HOME/calls"; then cat "$HOME/drained"; else cat "$HOME/topics"; fi]])
-		sh:write("bin/kafka-leader-election", '#!/bin/sh\necho "$*" >>"$HOME/calls"; false\n')
+		sh:write("bin/kafka-leader-election", '#!/bin/sh\necho "$*" >>"$HOME/calls"\n')
 		sh:write("bin/kafka-reassign-partitions", [[#!/bin/sh
 			echo "$*" >>"$HOME/calls"
 			case $* in *--verify*) ;; *) exit ;; esac
@@ -80,8 +82,6 @@ describe("the script of a plan for Kafka", function()
 		assert.matches("001.json %-%-admin.config .*002.json %-%-execute", calls)
 		assert.not_matches("002", run(1, "timeout"))
 		assert.not_matches("002", run(1, "t-1 is completed. The replica set of t-0 is 1,2 rather than 1,3."))
-		plan(sh, "--drain 1 --drain 2 --strict --batches b", 1)
-		sh:ok("test ! -e b/run.sh && test -e b/batch-001.json")
 	end)
 
 	case("stops before a batch whose partitions have changed since the plan", function(sh)
@@ -128,6 +128,7 @@ describe("the script of a plan for Kafka", function()
 	case("takes a copy that only adds a replica for unfinished", function(sh)
 		prepare(sh)
 		save(sh, rows_of("1,2"), "1 a\n2 b\n3 c")
+		sh:ok("rm -r b")
 		plan(sh, "--replicas t=3 --minimal --batches b")
 		assert.equal("1 verify, 1 elect", run_script(sh, 0, shown("1,2,3/1,2/Adding Replicas: 3\tRemoving Replicas: ")))
 	end)
@@ -156,7 +157,7 @@ describe("the script of a plan for Kafka", function()
 	case("starts no further batch after Ctrl-C, although Kafka's tool exits normally", function(sh)
 		prepare(sh)
 		sh:write("shown-1", shown("1,2", "1,2"))
-		sh:write("bin/kafka-leader-election.sh", '#!/bin/sh\nkill -INT "$PPID"; exit 130\n')
+		sh:write("bin/kafka-leader-election.sh", '#!/bin/sh\nkill -INT 0; exit 130\n')
 		for _, shell in ipairs { "sh", "bash" } do
 			sh:exits(130, ": >calls; set -m; PATH=$PWD/bin:$PATH BOOTSTRAP=k THROTTLE=5 " .. shell .. " b/run.sh & wait $!",
 				"Run this script again")
@@ -261,12 +262,38 @@ describe("the throttles of a plan for Kafka", function()
 		sh:ok("! grep -e --alter calls")
 	end)
 
-	case("are removed by --verify if kafka-configs is missing, with a warning", function(sh)
-		plan_on(sh, tidy_kafka())
+	case("are not touched if kafka-configs is missing", function(sh)
+		plan_on(sh, throttled_kafka())
 		sh:ok("rm bin/kafka-configs.sh")
-		assert.matches("kafka%-configs.sh is missing", run_on(sh, 0))
-		assert.equal("abc", list_moved(sh))
-		assert_configs(sh, tidy_kafka())
+		assert.matches("kafka%-configs.sh is not on the PATH", run_on(sh, 1))
+		assert.equal("", list_moved(sh))
+		assert_configs(sh, throttled_kafka())
+	end)
+
+	case("are restored after a refused election, which fails the script once its batches are complete", function(sh)
+		local refusal = "Error completing leader election (PREFERRED): PolicyViolationException"
+		for _, status in ipairs { 0, 1 } do -- A wrapper may hide the status.
+			plan_on(sh, throttled_kafka())
+			change_kafka(sh, { events = { { at = "^leader%-election", prints = refusal, status = status } } })
+			assert.matches("PolicyViolation.*were not elected, in: batch%-001.json%.\n.*No throttle of this", run_on(sh, 1))
+			assert.equal("abc", list_moved(sh))
+			assert_configs(sh, throttled_kafka())
+		end
+	end)
+
+	case("end with the status of the election, whatever Kafka's client logs beside it", function(sh)
+		local warning = "WARN Error connecting to node k3:9092 (org.apache.kafka.clients.NetworkClient)\n" ..
+			"java.net.UnknownHostException: k3\n"
+		for result, status in pairs {
+			["Successfully completed leader election (PREFERRED) for partitions a-0"] = 0,
+			["Valid replica already elected for partitions a-0"] = 0,
+			["Valid replica already elected for partitions a-0\nError completing leader election (PREFERRED)"] = 1,
+			["org.apache.kafka.server.common.AdminCommandFailedException: Timeout waiting for election results"] = 1,
+		} do
+			plan_on(sh, tidy_kafka())
+			change_kafka(sh, { events = { { at = "^leader%-election", prints = warning .. result } } })
+			run_on(sh, status)
+		end
 	end)
 
 	case("include those that were set after the plan, or on another broker during a batch", function(sh)
@@ -296,18 +323,15 @@ describe("the throttles of a plan for Kafka", function()
 		end
 	end)
 
-	case("are restored on request, or by a new plan in the same folder", function(sh)
-		for _, replans in ipairs { false, true } do
-			plan_on(sh, throttled_kafka())
-			change_kafka(sh, { events = { { at = "verify", signal = "TERM" } } })
-			run_on(sh, 143)
-			if replans then
-				sh:ok("bin/kafka-topics.sh >topics && " .. SIMULATE .. "--drain 2 --set leaders=off")
-			end
-			run_on(sh, 0, replans and "" or "--restore-throttles")
-			assert.equal(replans and 3 or 1, #list_moved(sh))
-			assert_configs(sh, throttled_kafka())
-		end
+	case("are restored on request, as a new plan for the same folder advises", function(sh)
+		plan_on(sh, throttled_kafka())
+		change_kafka(sh, { events = { { at = "verify", signal = "TERM" } } })
+		run_on(sh, 143)
+		sh:exits(1, "bin/kafka-topics.sh >topics && " .. SIMULATE .. "--drain 2 --set leaders=off",
+			"first restore its throttles with `sh b/run.sh --restore-throttles`")
+		run_on(sh, 0, "--restore-throttles")
+		assert.equal(1, #list_moved(sh))
+		assert_configs(sh, throttled_kafka())
 	end)
 
 	case("are restored after Kafka has refused a batch", function(sh)
@@ -364,13 +388,15 @@ describe("the throttles of a plan for Kafka", function()
 		sh:ok(ENVIRONMENT .. batch.save_command)
 		sh:exits(1, ENVIRONMENT .. batch.restore_command, "rather than")
 		for _, command in ipairs { execute, batch.save_command } do sh:ok(ENVIRONMENT .. command) end
-		sh:ok(SIMULATE .. "--drain 2 --set leaders=off", "batch-001.json.throttles is from an earlier plan")
+		sh:exits(1, SIMULATE .. "--drain 2 --set leaders=off", "has been started, as b/batch-001.json.throttles shows")
+		sh:ok(": >plan.throttles && " .. SIMULATE:gsub("batches b", "out plan") .. "--drain 2",
+			"plan.throttles is from an earlier plan")
 		sh:exits(1, ENVIRONMENT .. batch.restore_command, "Current partition reassignments")
 		for _, command in ipairs { verify, verify, elect, batch.restore_command } do sh:ok(ENVIRONMENT .. command) end
 		sh:exits(1, ENVIRONMENT .. batch.restore_command)
 		assert.equal("abc", list_moved(sh))
 		assert_configs(sh, throttled_kafka())
-		local report = json.decode(sh:ok(SIMULATE .. "--goal leaders --json"))
+		local report = json.decode(sh:ok("rm -r b && " .. SIMULATE .. "--goal leaders --json"))
 		assert.matches("%-%-verify %-%-preserve%-throttles$", report.batches[1].commands[2])
 	end)
 
@@ -485,8 +511,10 @@ describe("a topic that is deleted under a plan for Kafka", function()
 	case("is not assumed by a plan without changes, which restores the throttles of an earlier one", function(sh)
 		plan_on(sh, throttled_kafka(), "")
 		change_kafka(sh, { events = { { at = "verify", signal = "TERM" } } })
+		sh.variables = sh.variables .. " VEENA_STATE_DIR=state"
 		run_on(sh, 143)
-		sh:ok("bin/kafka-topics.sh >topics && " .. SIMULATE .. "--drain 2 --set leaders=off && test ! -e b/batch-001.json")
+		sh:ok("rm -r b && bin/kafka-topics.sh >topics && " .. SIMULATE ..
+			"--drain 2 --set leaders=off && test ! -e b/batch-001.json")
 		local planned = read_kafka(sh)
 		local other = { topics = {}, brokers = { ["1"] = { [LEADER_RATE] = "6" }, ["2"] = {}, ["3"] = {} } }
 		change_kafka(sh, other)
@@ -538,41 +566,55 @@ describe("the folder of a plan for Kafka", function()
 			'"replicas":[2,1,4],"topic":"t"}\n]}\n', harness.read(sh.c.dir .. "/b/undo/before-001.json"))
 	end)
 
-	case("keeps the earlier plan whole after a failed write", function(sh)
+	case("is refused if it holds another plan, or one that has been started", function(sh)
 		prepare(sh)
-		sh:ok("cp -r b earlier && cp plan earlier-plan")
-		-- No file can be created in /proc, so the write fails after the single file and the first batch.
-		sh:ok("mv b/undo kept && ln -s /proc b/undo")
-		sh:exits(1, SIMULATE .. "--drain 1 --out plan", "b/undo/before-001.json: ")
-		sh:ok("rm b/undo && mv kept b/undo")
-		sh:exits(1, SIMULATE .. "--drain 1 --out missing/plan", "missing/plan: No such file")
-		sh:exits(1, SIMULATE:gsub(" b $", " new ") .. "--drain 1 --out /dev/full", "/dev/full: No space left")
-		sh:ok("diff -r earlier b && cmp earlier-plan plan && test ! -e new && ! ls -A | grep part")
+		local same = SIMULATE .. "--drain 2 --set leaders=off --batch-moves 1 --sizes sizes"
+		sh:ok("touch b/notes && cp -r b earlier && cp plan earlier-plan && " .. same)
+		for _, options in ipairs { "--drain 3", "--drain 2", "--replicas t=3 --batch-moves 1" } do
+			sh:exits(1, SIMULATE .. options .. " --out plan", "b holds another plan")
+		end
+		sh:ok("diff -r earlier b && cmp earlier-plan plan")
+		sh:exits(1, "rm b/run.sh b/batch-* && " .. SIMULATE .. "--drain 2", "in which b/undo/before-00")
+		sh:ok(same .. " && diff -r earlier b")
+		run_script(sh, 0, shown("1,2", "1,2"))
+		sh:exits(1, same, "b holds a plan that has been started, as b/started shows; name a new folder")
 	end)
 
-	case("keeps the earlier plan after Ctrl-C, and loses its script after a request that cannot be planned", function(sh)
+	case("gets no file after a failed write", function(sh)
+		prepare(sh)
+		-- No file can be created in /proc, so the write fails after the single file and the first batch.
+		sh:ok("cp plan earlier-plan && rm -r b && mkdir b && ln -s /proc b/undo")
+		sh:exits(1, SIMULATE .. "--drain 2 --out plan", "b/undo/before-001.json: ")
+		sh:ok("rm b/undo && rmdir b")
+		sh:exits(1, SIMULATE .. "--drain 2 --out missing/plan", "missing/plan: No such file")
+		sh:exits(1, SIMULATE .. "--drain 2 --out /dev/full", "/dev/full: No space left")
+		sh:ok("cmp earlier-plan plan && test ! -e b && ! ls -A | grep part")
+	end)
+
+	case("keeps the earlier plan after Ctrl-C, and after a request that cannot be planned", function(sh)
 		prepare(sh)
 		sh:ok("cp -r b earlier && mkfifo slow")
 		-- Opening the pipe for writing waits until the command reads it.
 		sh:exits(130, "set -m; " .. SIMULATE .. "--drain 1 --sizes slow & exec 3>slow; kill -INT $!; wait $!")
-		sh:ok("diff -r earlier b")
 		sh:exits(1, SIMULATE .. "--drain 9")
-		sh:ok("test ! -e b/run.sh && test -e b/batch-002.json && test -e b/undo/before-002.json")
+		sh:exits(1, SIMULATE .. "--drain 1 --drain 2", "b still has the script of an earlier plan")
+		sh:ok("diff -r earlier b")
 	end)
 
 	case("writes through a link, and keeps the permissions of a file", function(sh)
 		prepare(sh)
+		local same = SIMULATE .. "--drain 2 --set leaders=off --batch-moves 1 --sizes sizes"
 		sh:ok("chmod 750 b/run.sh && : >plan && ln -s plan link")
-		sh:ok(SIMULATE .. "--drain 2 --out link && test -L link && test -s plan && stat -c %a b/run.sh", "\n750\n")
+		sh:ok(same .. " --out link && test -L link && test -s plan && stat -c %a b/run.sh", "\n750\n")
 		sh:ok(": >plan && ln plan twin && ln b/run.sh old-script")
-		sh:ok(SIMULATE .. "--drain 1 --out plan && test -s twin && test -s b/run.sh")
+		sh:ok(same .. " --out plan && test -s twin && test -s b/run.sh")
 	end)
 
 	local keeps_group = "keeps the group of a file"
 	if os.execute('f=$(mktemp); chgrp 1234 "$f" 2>/dev/null; status=$?; rm "$f"; exit $status') then
 		case(keeps_group, function(sh)
 			prepare(sh)
-			sh:ok(": >plan && chgrp 1234 plan && " .. SIMULATE .. "--drain 1 --out plan")
+			sh:ok(": >plan && chgrp 1234 plan && rm -r b && " .. SIMULATE .. "--drain 2 --out plan")
 			assert.equal("1234\n", sh:ok("test -s plan && stat -c %g plan"))
 		end)
 	else
@@ -585,8 +627,8 @@ describe("the folder of a plan for Kafka", function()
 	end
 	case(name, function(sh)
 		prepare(sh)
-		sh:ok(": >outside && unshare --map-root-user --mount sh -c 'mount --bind outside plan && " .. SIMULATE ..
-			"--drain 1 --out plan'")
+		sh:ok(": >outside && rm -r b && unshare --map-root-user --mount sh -c 'mount --bind outside plan && " .. SIMULATE ..
+			"--drain 2 --out plan'")
 		sh:ok("test -s outside && ! ls -A | grep part")
 	end)
 end)

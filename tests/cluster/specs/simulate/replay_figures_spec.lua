@@ -53,6 +53,81 @@ describe("a replay", function()
 		assert.is_false(report.agrees)
 	end)
 
+	Fleet.case("repeats a shard's release with an error, for the liveness rules", Fleet.jobs(4), function(fleet)
+		fleet:add_worker(JOBS)
+		fleet:add_worker(JOBS)
+		fleet:wait("even", 4)
+		local since = mark_time(fleet)
+		local last = fleet.last["jobs/0"]
+		last.worker:release("jobs/0", "bad data")
+		fleet:wait("the shard has moved", function() return fleet.last["jobs/0"] ~= last end)
+		fleet.sh:ok("mkdir strict")
+		fleet.sh:write("strict/liveness.lua", [[--!veena 2
+			return require("shipped.liveness").with{ name = "give_up",
+				decide_shard = function() return { pause_s = math.huge } end }]])
+		local report = replay(fleet, "--since " .. since .. " strict")
+		assert.same({ 0, 0, 1 }, { report.real.down_at_end, report.replayed.down_at_end, report.candidate.down_at_end })
+
+		last = fleet.last["jobs/0"]
+		last.worker:release("jobs/0", "bad data")
+		fleet:wait("the shard has moved again", function() return fleet.last["jobs/0"] ~= last end)
+		fleet.sh:write("strict/liveness.lua", [[--!veena 2
+			return require("shipped.liveness").with{ name = "give_up",
+				decide_shard = function(_, shard) return shard.failures[2] and { pause_s = math.huge } end }]])
+		assert.equal(1, replay(fleet, "--since " .. since .. " strict").candidate.down_at_end)
+	end)
+
+	Fleet.case("follows the tenants of workers with a pattern, and counts no downtime for a stop", {}, function(fleet)
+		local first = fleet:add_worker { "t.*" }
+		local since = mark_time(fleet)
+		for _, name in ipairs { "t.a", "t.b" } do
+			fleet.node:post("/v1/topics", { name = name, partitions = 1, stateless = true }, 201)
+		end
+		fleet:wait("both run", function() return #first.shards == 2 end)
+		local second = fleet:add_worker { "t.*" }
+		fleet:wait("each has one", function() return #first.shards == 1 and #second.shards == 1 end)
+		fleet.node:patch("/v1/topics/t.a", { stopped = true }, 200)
+		pass_time(fleet, 2000)
+		local report = replay(fleet, "--since " .. since)
+		assert.same({ 0, 0 }, { report.real.down_at_end, report.replayed.down_at_end })
+		assert.same({ 1, 1 }, { report.real.shard_moves, report.replayed.shard_moves })
+		assert.same({}, report.not_replayed)
+	end)
+
+	Fleet.case("pauses a topic that grows, until its old shards have stopped", Fleet.jobs(2), function(fleet)
+		local worker = fleet:add_worker(JOBS)
+		fleet:wait("even", 2)
+		local since = mark_time(fleet)
+		worker.stubborn = true
+		fleet.node:patch("/v1/topics/jobs", { partitions = 4 }, 200)
+		pass_time(fleet, 2000)
+		worker.stubborn = false
+		fleet:wait("even", 4)
+		pass_time(fleet, 2000)
+		local report = replay(fleet, "--since " .. since)
+		assert.is_true(report.real.down_s >= 4 * 2)
+		assert.is_true(report.replayed.down_s >= 4 * 1.5)
+		assert.same({ 0, 0 }, { report.real.down_at_end, report.replayed.down_at_end })
+	end)
+
+	Fleet.case("repeats a start that hangs, until it ends", Fleet.jobs(2), function(fleet)
+		fleet.node:patch("/v1/settings", { move_stall_s = 2 }, 200)
+		local old = fleet:add_worker(JOBS)
+		fleet:wait("the old worker is ready", function() return old.ready and #old.shards == 2 end)
+		local since = mark_time(fleet)
+		local new = fleet:add_worker(JOBS, nil, REPORTING)
+		fleet:wait("its start has stalled", function()
+			return fleet.node:get("/v1/health", 200).json.partitions.offline == 1
+		end)
+		pass_time(fleet, 1000)
+		local report = replay(fleet, "--since " .. since)
+		assert.same({ 1, 1 }, { report.real.down_at_end, report.replayed.down_at_end })
+		new:report("running")
+		pass_time(fleet, 2000)
+		report = replay(fleet, "--since " .. since)
+		assert.same({ 0, 0 }, { report.real.down_at_end, report.replayed.down_at_end })
+	end)
+
 	Fleet.case("lists a restart, a slow start, and a topic without workers", Fleet.jobs(1), function(fleet)
 		fleet.node:post("/v1/topics", { name = "idle", stateless = true, partitions = 2 }, 201)
 		local worker = fleet:add_worker(JOBS, nil, REPORTING)

@@ -26,6 +26,17 @@ local function come_to_rest(fleet)
 	fleet:wait("at rest")
 end
 
+-- A replayed broker catches up on all its partitions at once. A real one may do so in several reports, and a plan
+-- between two of them passes leaderships through other brokers, which can take half as many changes again.
+local function pause_rebalance(fleet)
+	fleet.sh:ok("veena --yes control pause rebalance catching-up")
+end
+
+local function resume_once_in_sync(fleet)
+	fleet:wait("in sync", "t", 3)
+	fleet.sh:ok("veena --yes control resume rebalance")
+end
+
 -- Returns the time at which a period can start, between two seconds in which nothing happens.
 local function mark_time(fleet)
 	pass_time(fleet, 1100)
@@ -85,8 +96,10 @@ describe("a replay of", function()
 			datanodes.kill(c, "b1")
 			datanodes.kill(c, "b4")
 			pass_time(fleet, 15000)
+			pause_rebalance(fleet)
 			datanodes.start(c, "b1")
 			datanodes.start(c, "b4")
+			resume_once_in_sync(fleet)
 			come_to_rest(fleet)
 			return since
 		end
@@ -118,7 +131,9 @@ describe("a replay of", function()
 				return not fleet.node:get("/v1/assignments?owner=b2", 200).json.assignments[1]
 			end)
 			during = mark_time(fleet)
+			pause_rebalance(fleet)
 		end)
+		resume_once_in_sync(fleet)
 		pass_time(fleet, 15000) -- b2 is delayed.
 		come_to_rest(fleet)
 		for _, start in ipairs { since, during } do

@@ -4,8 +4,6 @@
 local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
 local json = require "dkjson"
-local release = require "cluster.release"
-local shell = require "cluster.shell"
 
 local ONE_SERVER = { nodes = 1, alone = true, auth = "secret-password", flags = { "--own-partitions", "off" } }
 local ODD_TEXT = [=[a"b' ]] .. os.exit(3) --[[ \]=]
@@ -55,10 +53,7 @@ describe("a replay", function()
 			"delete_topic old", "set max_moves", "push rebalance", "cordon b3", "uncordon b3", "stop b1" } do
 			assert(events:find("\n" .. line .. "\n", 1, true), line .. " is not in" .. events)
 		end
-		local released_command = harness.as(c.credentials)
-		released_command["X-Veena-Format"] = 7
 		assert.matches("set max_copy_rate", events)
-		assert.not_matches("max_copy_rate", list_events(node:get("/v1/replay", 200, released_command).json))
 		local report = read_report(fleet, "--since 12h --set max_moves=1")
 		assert.is_true(report.is_shortened)
 		assert.is_true(report.real.leader_changes > 0)
@@ -89,6 +84,7 @@ describe("a replay", function()
 		node:get("/v1/replay", 403, harness.as("carol:carols-password"))
 		sh:exits(1, "veena simulate --since 12h --until 11h", "the oldest time that this node can replay")
 		sh:exits(2, "veena simulate --since 12", "expected a duration")
+		sh:exits(2, "veena simulate --since 27-01-05T21:00Z", "expected a duration")
 		sh:exits(2, "veena simulate --since 1h --fail b1", "has no --fail")
 	end)
 
@@ -150,13 +146,5 @@ describe("a replay", function()
 		assert.is_true(has_scratch_file())
 		node:start():wait_ready()
 		fleet:wait("the file is gone", function() return not has_scratch_file() end)
-	end)
-
-	if not release.pre_rules_tree then return pending(release.missing) end
-	harness.case("names a server that is too old #extended", { nodes = 1, alone = true, start = false }, function(c)
-		c.nodes[1].program = release.pre_rules_tree .. "/build/veenad"
-		c.nodes[1]:start()
-		c:leader()
-		shell(c):exits(1, "veena simulate --since 1h", "runs a release before 0.7.0")
 	end)
 end)

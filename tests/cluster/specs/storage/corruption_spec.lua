@@ -2,7 +2,6 @@
 
 local Fleet = require "cluster.fleet"
 local harness = require "cluster.harness"
-local release = require "cluster.release"
 
 local ONE = { alone = true, nodes = 1, flags = { "--own-partitions", "off" } }
 
@@ -35,13 +34,6 @@ local function place_on_broker(node)
 	local id = node:post("/v1/topics", { name = "orders" }, 201).json.id
 	wait_verified(node)
 	return "/v1/confirm/topics/orders/partitions/0?member=b1&id=" .. id, id
-end
-
-local function has_digest_alarm(node)
-	for _, alarm in ipairs(node:status().alarms) do
-		if alarm.code == "digest_mismatch" then return true end
-	end
-	return false
 end
 
 describe("a damaged database", function()
@@ -90,6 +82,33 @@ describe("a damaged record", function()
 		for _, node in ipairs(c.nodes) do assert.equal(904800000, node:get("/v1/topics/t", 200).json.retention_ms) end
 	end)
 
+	harness.case("is not returned by a read or a list", ONE, function(c)
+		local node = c.nodes[1]
+		node:post("/v1/topics", { name = "t", retention_ms = 904800000 }, 201)
+		for _, path in ipairs { "/v1/topics/t", "/v1/topics" } do
+			wait_verified(node)
+			damage(node, '"retention_ms":9', '"retention_ms":1')
+			assert.not_matches("104800000", node:get(path, 503).body)
+			restart_after_stop(node)
+			assert.matches("904800000", node:get(path, 200).body)
+		end
+	end)
+
+	harness.case("is not returned as a schema, a setting or a pause", ONE, function(c)
+		local node = c.nodes[1]
+		node:post("/v1/topics", { name = "t", schema = { title = "schema-1" } }, 201)
+		node:patch("/v1/settings", { site_tag = "tag-1" }, 200)
+		node:post("/v1/control/rebalance/pause", { reason = "pause-1" }, 200)
+		for path, text in pairs { ["/v1/topics/t"] = "schema-1", ["/v1/settings"] = "tag-1",
+			["/v1/control"] = "pause-1" } do
+			wait_verified(node)
+			damage(node, text, text:sub(1, -2) .. "2")
+			node:get(path, 503)
+			restart_after_stop(node)
+			assert.matches(text, node:get(path, 200).body, 1, true)
+		end
+	end)
+
 	harness.case("decides no confirmation: owner, topic id or key", ONE, function(c)
 		local node = c.nodes[1]
 		local path, id = place_on_broker(node)
@@ -102,12 +121,15 @@ describe("a damaged record", function()
 	end)
 
 	harness.case("without a checksum is found at the start, before any confirmation", {
-		alone = true, nodes = 1, flags = { "--own-partitions", "off", "--max-entry-type", "88" },
+		alone = true, nodes = 1, flags = { "--max-entry-type", "37" },
 	}, function(c)
 		local node = c.nodes[1]
-		local path = place_on_broker(node)
+		local id = node:post("/v1/topics", { name = "orders" }, 201).json.id
+		local path = "/v1/confirm/topics/orders/partitions/0?member=n1&id=" .. id
+		harness.eventually(10000, "n1 holds the partition", function() return node:get(path, 200).json.holds end)
 		node:kill()
-		damage(node, "\2b1", "\2b3")
+		damage(node, "\2n1", "\2n3")
+		c.flags = { "--bootstrap" } -- The migration must not give the damaged row a checksum.
 		node:start()
 		local released
 		harness.eventually(10000, "the scrub stops the node", function()
@@ -143,34 +165,5 @@ describe("a damaged peer frame", function()
 		n2:wait_said("failed its checksum")
 		c:settle()
 		assert.same({ "orders" }, n2:topic_names())
-	end)
-
-	if not release.tree then return pending(release.missing) end
-	if release.format > 1 then return end -- `make faults` runs the rest against 0.1.0.
-
-	harness.case("that 0.1.0 accepted blocks deletions until a majority settles it", {
-		nodes = 1, joiners = 2, start = false,
-	}, function(c)
-		local n1, n2, n3 = table.unpack(c.nodes)
-		n1.program = release.veenad
-		c:start()
-		join_through_relay(c, n2)
-		harness.eventually(15000, "n2 votes", function() return #n1:status().voters == 2 end)
-		n1:post("/v1/topics", { name = "orders" }, 201)
-		n3:start():wait_ready()
-		harness.eventually(15000, "n3 votes", function() return #n1:status().voters == 3 end)
-		n3:get("/v1/topics/orders", 200)
-		n1:stop()
-
-		harness.eventually(10000, "both raise an alarm", function() return has_digest_alarm(n2) and has_digest_alarm(n3) end)
-		assert.is_true(c:leader():status().database.disputed)
-		assert.equal("not_confirmed", c:leader():get("/v1/confirm/topics/gone", 503).json.code)
-
-		n1.program = nil
-		n1:start()
-		restart_after_stop(n2)
-		c:settle()
-		assert.same({ "orders" }, n2:topic_names())
-		harness.eventually(10000, "deletions are confirmed", function() return n2:get("/v1/confirm/topics/gone", 200) end)
 	end)
 end)

@@ -26,8 +26,9 @@ end
 local function wait_stopped(node, reason)
 	harness.eventually(8000, node.id .. " stops: " .. reason, function()
 		local r = node:get("/readyz", 503)
-		return r.body:find(reason, 1, true), r.body
+		return r.body:find(node.cluster.credentials and "this server has stopped" or reason, 1, true), r.body
 	end)
+	node:wait_said(reason) -- With logins on, the probe leaves the reason to the log.
 	node:signal(proc.SIGTERM)
 	return (node:wait_exit())
 end

@@ -7,7 +7,7 @@ local proc = harness.proc
 local VEENA = os.getenv("VEENA") or "build/veena"
 
 -- What a row does not say: the other flags that an option needs, and that it cannot be altered.
-local NEEDS = { min_in_sync = { "--replicas", "3" } }
+local NEEDS = { min_in_sync = { "--replicas", "3" }, stopped = { "--stateless" } }
 local IS_FIXED = { stateless = true }
 
 local function veena(c, want, ...)
@@ -69,7 +69,7 @@ describe("each topic option", function()
 				local altered = option.name .. "-altered"
 				create(c, altered, option)
 				for _, wanted in ipairs { value, option.default } do
-					veena(c, 0, "topics", "alter", altered, flag_of(option, wanted))
+					veena(c, 0, "--yes", "topics", "alter", altered, flag_of(option, wanted))
 					expect(c, altered, option, wanted)
 				end
 			end
@@ -84,10 +84,10 @@ describe("each topic option", function()
 		for _, option in ipairs(options) do
 			c.nodes[1]:delete("/v1/topics/" .. option.name, 204)
 			if not IS_FIXED[option.name] then
-				veena(c, 0, "topics", "alter", option.name .. "-altered", flag_of(option, other_value(option)))
+				veena(c, 0, "--yes", "topics", "alter", option.name .. "-altered", flag_of(option, other_value(option)))
 			end
 		end
-		veena(c, 0, "load", write(c, "dump.jsonl", dump))
+		veena(c, 0, "--yes", "load", write(c, "dump.jsonl", dump))
 		for _, option in ipairs(options) do
 			expect(c, option.name, option, other_value(option))
 			if not IS_FIXED[option.name] then

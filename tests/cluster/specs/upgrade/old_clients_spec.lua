@@ -1,4 +1,4 @@
--- The command and the agent of an earlier release work against today's daemon.
+-- The command and the agent of the last release work against today's daemon.
 
 local Fleet = require "cluster.fleet"
 local commands = require "cluster.worker_commands"
@@ -24,7 +24,7 @@ local function wait_for_writes(c)
 	end
 end
 
-describe("the earlier release's", function()
+describe("the last release's", function()
 	if not release.tree then return pending(release.missing) end
 
 	harness.case("agent and command work", {
@@ -33,19 +33,14 @@ describe("the earlier release's", function()
 		local node, old = c.nodes[1], release.cli(c, release.veena)
 		node:patch("/v1/settings", { failover_after_s = 3 }, 200)
 		c.datanode_tree, c.datanode_program = release.tree, release.veena
-		if release.format == 1 then release.use_patched_first_datanode(c, "admin:old password") end
-		-- The built-in rebalance policy needs the policy API of 0.2.0, so 0.1.0 can reproduce only its own.
-		if release.format == 1 then
-			run("%s policy push rebalance %s/policies/rebalance.lua", old, release.tree)
-		end
 		Fleet.build(c, { datanodes = BROKERS })
 		run("%s topics create orders --partitions 3 --replicas 3", old)
-		run("%s topics create single --partitions 3", old)
+		run("%s topics create single --partitions 3 --replicas 1", old)
 		wait_for_writes(c)
 
 		local function assert_reads_the_cluster()
 			assert.matches("^3%s*$", run([[%s -e 'print(cluster():topic("orders").partitions)']], old))
-			if release.format > 1 then assert.matches("converged", run("%s simulate --add 1", old)) end
+			assert.matches("converged", run("%s simulate --add 1", old))
 		end
 		assert_reads_the_cluster()
 
@@ -57,21 +52,15 @@ describe("the earlier release's", function()
 		assert_reads_the_cluster()
 		local kinds = {}
 		for _, decision in ipairs(node:get("/v1/decisions", 200).json.decisions) do
-			local is_too_new = release.format == 1 and decision.kind == "rebalance" and decision.policy_version == 0
-			if not kinds[decision.kind] and not is_too_new then
+			if not kinds[decision.kind] then
 				kinds[decision.kind] = true
 				local dir = c.dir .. "/" .. decision.kind
 				run("mkdir %s && %s policy fixture %s %s", dir, old, decision.id, dir)
-				-- 0.1.0 records no reason for a placement, and today's test kit reports the built-in policy's.
-				if release.format > 1 or decision.kind ~= "placement" then
-					assert.matches("1 success", run("%s policy test %s", VEENA, dir))
-				end
+				assert.matches("1 success", run("%s policy test %s", VEENA, dir))
 			end
 		end
 		assert(kinds.placement and kinds.failover and kinds.rebalance)
 	end)
-
-	if release.format < 4 then return end -- Workers came with format 4.
 
 	harness.case("worker pauses while its topic grows", { nodes = 1, alone = true }, function(c)
 		local node, log = c.nodes[1], c.dir .. "/work.log"
@@ -92,8 +81,8 @@ describe("the earlier release's", function()
 		local workers = {
 			{ VEENA, "worker", "--topic", "jobs", "--", "sleep", "infinity" },
 			{ VEENA:match("^(.*/)") .. "example-worker" },
-			{ "/usr/bin/python3", "-B", "contrib/python/example.py" },
-			{ os.getenv("NODE") or "node", "contrib/node/example.mjs" },
+			{ harness.python(), "-B", "contrib/python/example.py" },
+			{ "node", "contrib/node/example.mjs" },
 		}
 		local function await_shards_on_all_workers()
 			node:post("/v1/topics", { name = "jobs", partitions = #workers, stateless = true }, 201)

@@ -58,13 +58,28 @@ end
 describe("F26: an upgrade", function()
 	harness.case("is not held back by a removed server", { nodes = 2, start = false }, function(c)
 		local n1, n2 = table.unpack(c.nodes)
-		c.flags, n2.flags = { "--min-voters", "1", "--own-partitions", "off" }, as_release(85)
+		c.flags, n2.flags = { "--min-voters", "1", "--own-partitions", "off" }, as_release(37)
 		c:start()
 		harness.eventually(10000, "n2 is registered", function() return n1:get("/v1/cluster/members/n2", 200) end)
 		assert.are.equal("n2", n1:status().held_back[1].by)
 		n1:delete("/v1/cluster/servers/n2", 204)
 		harness.eventually(10000, "the format changes", function() return n1:status().database.format > 1 end)
 		assert.are.same({}, n1:status().held_back)
+	end)
+
+	harness.case("that waits on Narad's entry types still places partitions and marks the dead", {
+		steady = true, flags = { "--max-entry-type", "37", "--member-heartbeat-ms", "200", "--dead-after-s", "2" },
+	}, function(c)
+		local leader, follower = c:leader(), c:follower()
+		leader:post("/v1/topics", { name = "t", partitions = 3 }, 201)
+		for _, a in ipairs(leader:get("/v1/topics/t/assignments", 200).json.assignments) do
+			assert.matches("^n%d$", a.owner_id)
+		end
+		follower:kill()
+		harness.eventually(20000, "the dead mark", function()
+			return leader:get("/v1/cluster/members/" .. follower.id, 200).json.status == "dead"
+		end)
+		assert.equal(1, leader:status().database.format)
 	end)
 
 	-- narad 23, 24: no type before everybody knows it, the first use of each said once.
@@ -154,7 +169,7 @@ describe("F26: an upgrade", function()
 	-- Rolled back once everybody had reported the newer release: unsupported, and it damages nothing. The older release
 	-- stops at the entry that it does not know (exit 4) or at a database that holds its effects (exit 3); others go on.
 	harness.case("that is taken back too late stops the older release", { start = false }, function(c)
-		for _, node in ipairs(c.nodes) do node.flags = as_release(88) end -- later formats are written at once
+		for _, node in ipairs(c.nodes) do node.flags = as_release(37) end -- later formats are written at once
 		c:start()
 		c.nodes[3].flags = nil
 		harness.eventually(10000, "everybody is registered", function()
@@ -163,9 +178,9 @@ describe("F26: an upgrade", function()
 		if c:leader().id == "n3" then c:leader():post("/v1/cluster/leader", { to = "n1" }, 200) end
 		local old, leader = c.nodes[3], c:leader()
 		old:stop()
-		leader:post("/v1/topics", { name = "labelled", labels = { k = "v" } }, 201)
+		leader:post("/v1/topics", { name = "newer" }, 201)
 		local at = leader:status().applied_index
-		old:start(as_release(37))
+		old:start(as_release(22))
 		harness.eventually(10000, "the older release stops", function()
 			local status = old:is_up() and old:status()
 			return status and status.stopped and status.stopped ~= "" and status
@@ -181,7 +196,7 @@ describe("F26: an upgrade", function()
 		c:settle()
 		assert.is_true(old:get("/v1/topics/goes-on", 200).json.name == "goes-on")
 		old:stop()
-		old:start(as_release(37))
+		old:start(as_release(22))
 		assert.are.equal(3, (old:wait_exit(10000)))
 		old:start():wait_ready()
 		c:settle()

@@ -45,7 +45,7 @@ describe("the balance by CPU", function()
 			local would_move = start(c)
 			for _ = 1, 20 do assert.is_false(would_move(3, cpu_of)) end
 			local hot = name == "idle" and 0.1 or 1
-			assert.is_true(would_move(40, function(worker, shard)
+			assert.is_true(would_move(200, function(worker, shard)
 				return cpu_of() + (worker == 1 and shard <= 3 and hot or 0)
 			end))
 		end)
@@ -54,6 +54,26 @@ describe("the balance by CPU", function()
 	local function hot_on(number)
 		return function(worker) return worker == number and 1 or 0.1 end
 	end
+
+	harness.case("shows the moves that wait for a round, and until when", CLUSTER, function(c)
+		local would_move, fleet = start(c)
+		local sh = fleet.sh
+		would_move(5, hot_on(1)) -- The averages are too young for the round that resuming starts.
+		sh:ok("veena control resume rebalance")
+		local WAITS = "a round of balancing starts by %d%d:%d%d UTC"
+		for _, command in ipairs { "why jobs", "decisions --kind rebalance", "simulate" } do
+			fleet:wait(command .. " shows the wait", function()
+				local text = sh:ok("veena " .. command)
+				return text:find(WAITS), text
+			end)
+		end
+		assert.equal(8, #fleet.workers[1].shards)
+		sh:ok("veena settings set max_moves=7") -- The brokers are planned again, and have nothing to do.
+		sh:ok("veena simulate")
+		assert.matches(WAITS, sh:ok("veena decisions --kind rebalance --limit 1"))
+		sh:ok("veena policy set rebalance balance_after_s=1")
+		fleet:wait("the round has moved shards", function() return #fleet.workers[1].shards < 8 end)
+	end)
 
 	harness.case("ignores the warm-up of shards that have restarted on their worker", CLUSTER, function(c)
 		local would_move, fleet = start(c)

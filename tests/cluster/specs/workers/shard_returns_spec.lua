@@ -47,14 +47,14 @@ end
 
 describe("shards", function()
 	harness.case("return in a rolling reboot, with two starts each", CLUSTER, function(c)
-		local node, fleet, workers, before = start(c, 13)
+		local node, fleet, workers, before = start(c, 12)
 		local starts = fleet.starts
 		for _, name in ipairs(NAMES) do
 			fleet:retire(workers[name])
 			workers[name] = add(fleet, name)
 			await_layout(node, fleet, before)
 		end
-		assert.equal(2 * 13, fleet.starts - starts)
+		assert.equal(2 * 12, fleet.starts - starts)
 	end)
 
 	harness.case("return to a machine that has a worker for each topic under one name #extended", CLUSTER, function(c)
@@ -68,13 +68,16 @@ describe("shards", function()
 		await_layout(node, fleet, before)
 	end)
 
-	harness.case("return although each worker stops before the last has its shards back #extended", CLUSTER, function(c)
-		local node, fleet, workers, before = start(c, 12)
-		for _, name in ipairs(NAMES) do
-			fleet:retire(workers[name])
-			workers[name] = add(fleet, name)
-		end
-		await_layout(node, fleet, before)
+	harness.case("do not return if that evens out nothing", CLUSTER, function(c)
+		local fleet = Fleet.build(c, Fleet.jobs(1))
+		local first = add(fleet, "w1")
+		fleet:wait("w1 runs the shard", function() return next(first.running) end)
+		add(fleet, "w2")
+		fleet:retire(first)
+		add(fleet, "w1")
+		await_layout(fleet.node, fleet, "w2")
+		assert.is_nil(fleet.sh:ok("veena policy try rebalance --no-check"):match("jobs/0"))
+		assert.equal("w2", machines(fleet.node))
 	end)
 
 	harness.case("start on their machines after all workers were stopped", CLUSTER, function(c)
@@ -98,7 +101,7 @@ describe("shards", function()
 		assert.same(others, { workers.w1.shards, workers.w3.shards })
 	end)
 
-	harness.case("return after an outage of all their commands #extended", commands.OPTIONS, function(c)
+	harness.case("are even after an outage of all their commands #extended", commands.OPTIONS, function(c)
 		local node = commands.set_up(c, 20, { partitions = 6 })
 		local outage = c.log .. ".outage"
 		local function running()
@@ -130,9 +133,9 @@ describe("shards", function()
 			return count == 6
 		end)
 		os.remove(outage)
-		-- If the last failures have all been on one worker, that gets no shard for five minutes.
-		harness.eventually(420000, "the shards are back on " .. before, function()
-			return running() == before, machines(node)
+		harness.eventually(120000, "each worker runs two shards", function()
+			local now = running() or ""
+			return select(2, now:gsub("w1", "")) == 2 and select(2, now:gsub("w2", "")) == 2, machines(node)
 		end)
 	end)
 
@@ -154,7 +157,7 @@ describe("shards", function()
 	end)
 
 	harness.case("stay off a machine that breaks after a shared outage #extended", CLUSTER, function(c)
-		local node, fleet, workers, before = start(c, 12)
+		local node, fleet, workers = start(c, 12)
 		fleet:wait("all are ready", function() return workers.w1.ready and workers.w2.ready and workers.w3.ready end)
 		for _, worker in pairs(workers) do worker:report("failed", nil, "the database is down") end
 		for _, worker in pairs(workers) do
@@ -163,15 +166,9 @@ describe("shards", function()
 		fleet:wait("even", 12)
 		local ended_ms = harness.proc.now_ms()
 		fleet:wait("the outage is 30 s ago", function() return harness.proc.now_ms() > ended_ms + 32000 end)
-		await_layout(node, fleet, before)
+		fleet:wait("even", 12)
 		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
 		assert_not_refilled(fleet, workers)
-	end)
-
-	Fleet.case("do not make the push of an older copy of the layout ask for consent", Fleet.jobs(2), function(fleet)
-		local sh = fleet.sh
-		sh:write("layout.lua", harness.read("policies/compat/v0_5/layout.lua"))
-		assert.not_matches("drops", sh:ok("veena policy push layout layout.lua --no-check"))
 	end)
 
 	harness.case("go to a namesake that runs beside a worker", CLUSTER, function(c)

@@ -56,6 +56,8 @@ describe("shards", function()
 		assert.is_true(list_if_changed()[1].write_without_lease)
 		assert.is_nil(list_if_changed())
 		node:delete("/v1/topics/jobs")
+		assert.is_true(list_if_changed()[1].release)
+		a:beat()
 		assert.same({}, list_if_changed())
 	end)
 
@@ -211,7 +213,7 @@ describe("shards", function()
 		local node = fleet.node
 		local good = fleet:add_worker(JOBS)
 		fleet:wait("even", 8)
-		-- Only its next heartbeat proves the worker. Beside one that has only failed, the new worker would be a spare.
+		-- Only its next heartbeat proves the worker.
 		fleet:wait("the good worker is ready", function() return good.ready end)
 		for partition = 0, 7 do good:release("jobs/" .. partition, "the database is down") end
 		fleet:wait("even", 8)
@@ -284,15 +286,18 @@ describe("shards", function()
 	Fleet.case("of a small topic that has failed on a new worker are named, with a way to retry",
 		Fleet.jobs(1), function(fleet)
 		local node, sh = fleet.node, fleet.sh
+		sh:ok("veena control pause liveness test") -- Or it blames the release within seconds, which delays readiness.
 		node:post("/v1/topics", { name = "jobs-2", partitions = 1, stateless = true }, 201)
 		local new = fleet:add_worker({ "jobs", "jobs-2" }, nil, REPORTING)
 		await_shards(fleet, new, 2)
 		new:report("running", { new.running["jobs/0"] })
 		new:report("failed", { new.running["jobs-2/0"] })
 		assert.equal("its first shards have failed to start", new.unready_reason)
+		sh:ok("veena control pause rebalance test") -- Or the other worker may first get jobs/0, to prove itself.
 		local old = fleet:add_worker { "jobs", "jobs-2" }
 		new:release("jobs-2/0", "exit status 1")
 		await_shards(fleet, old, 1)
+		sh:ok("veena control resume rebalance")
 		await_rebalance(node, fleet)
 		assert.is_false(new.ready)
 		assert.matches("its last shard of jobs%-2 has failed; .* restart the worker or move a shard", new.unready_reason)

@@ -36,7 +36,7 @@ describe("a stateless topic", function()
 		assert.matches("to even out the numbers of shards", show "why jobs")
 		assert.matches("^SHARD +CPU +MEMORY +AGE +OTHER\n0 +[%d.]+ cores +[%d.]+ [KM]iB", show "stats jobs")
 		assert.matches("\nWORKER +CPU +MEMORY +AGE +OTHER\na%-%x+ +[%d.]+ cores", show "stats")
-		assert.matches("1 shards to move", show "members decommission a --dry-run")
+		assert.matches("1 shard to move", show "members decommission a --dry-run")
 		assert.equal(show("health"):match("members +(3 alive, 0 down)"), assert(show("status"):match("3 alive, 0 down")))
 
 		assert.matches("^PARTITION +BYTES +PREFERRED +AGE +OTHER\n.*memory=%d", pipe "stats jobs")
@@ -47,16 +47,16 @@ describe("a stateless topic", function()
 		assert.matches("^created one with 1 shard\n", show "topics create one --partitions 1 --stateless")
 		assert.matches("^created two with 2 partitions\n", pipe "topics create two --partitions 2 --stateless")
 		pipe "--yes settings set max_moves=0" -- The drain must not finish before it is shown.
-		assert.matches(" has 1 of 1 shards left", show "--yes members decommission a")
-		assert.matches(" has 1 of 1 replicas left", pipe "members")
+		assert.matches(" has 1 of 1 shard left", show "--yes members decommission a")
+		assert.matches(" has 1 of 1 replica left", pipe "members")
 		assert.equal("deleted jobs\n", show "--yes topics delete jobs")
 	end)
 
 	for _, name in ipairs { "chromium", "chromedriver" } do
-		if not browser.find_program(name) then return pending("the dashboard needs " .. name) end
+		if not browser.find_program(name) then return pending("the dashboard needs " .. name .. " #extended") end
 	end
 	local options = { nodes = 1, alone = true, flags = workers.OPTIONS.flags }
-	harness.case("has its own words in the dashboard", options, function(c)
+	harness.case("has its own words in the dashboard #extended", options, function(c)
 		local n = start_workers(c)
 		local worker = n:get("/v1/topics/jobs/routes", 200).json.routes[1].leader
 		browser.with(c, function(b)

@@ -71,7 +71,6 @@ describe("stateless topics", function()
 		} do
 			assert.equal(refused[2], node:post(refused[3], refused[4], refused[1], refused[5]).json.code)
 		end
-		assert.is_nil(node:get("/v1/cluster/members", 200, { ["X-Veena-Format"] = "3" }).body:find('"kind":"worker"'))
 		node:patch("/v1/topics/jobs", { stateless = false }, 400)
 		node:patch("/v1/topics/jobs", { replicas = 2 }, 400)
 		node:patch("/v1/topics/jobs", { schema = { type = "object" } }, 400)
@@ -161,7 +160,7 @@ describe("stateless topics", function()
 		assert.same({}, untried)
 	end)
 
-	Fleet.case("wait out the leases of a killed worker and of a deleted topic", Fleet.jobs(4), function(fleet)
+	Fleet.case("wait for a killed worker's lease, and for the releases of a deleted topic", Fleet.jobs(4), function(fleet)
 		local node = fleet.node
 		node:patch("/v1/settings", { failover_after_s = 3 }, 200)
 		local a = fleet:add_worker(JOBS)
@@ -176,12 +175,26 @@ describe("stateless topics", function()
 		assert.equal(1, count_workers(node))
 
 		fleet:wait("even", 4)
-		sent_ms = harness.proc.now_ms()
-		b:beat()
+		local old = b.shards[1]
+		b.stubborn = true
 		node:delete("/v1/topics/jobs", 204)
 		node:post("/v1/topics", { name = "jobs", partitions = 4, stateless = true }, 201)
+		sent_ms = harness.proc.now_ms()
+		fleet:wait("a lease has passed", function() return harness.proc.now_ms() - sent_ms > 1.5 * b.lease_ms end)
+		assert.same({ 4, old.topic_id, old.token, true },
+			{ #b.shards, b.shards[1].topic_id, b.shards[1].token, b.shards[1].release })
 		assert.equal("awaiting_leases", why(node, 0).code)
-		fleet:wait("the new topic is placed", function() return b.shards[1] end)
+		fleet.sh:ok("veena why jobs/0", b.id .. " is still stopping a shard of a deleted topic")
+		b.stubborn = false
+		fleet:wait("the new topic is placed", function() return b.shards[4] and b.shards[1].topic_id ~= old.topic_id end)
+
+		sent_ms = harness.proc.now_ms()
+		b:beat()
+		b:kill()
+		node:delete("/v1/topics/jobs", 204)
+		node:post("/v1/topics", { name = "jobs", partitions = 4, stateless = true }, 201)
+		b = fleet:add_worker(JOBS)
+		fleet:wait("the third topic is placed", function() return b.shards[1] end)
 		assert.is_true(harness.proc.now_ms() - sent_ms >= b.lease_ms)
 		fleet:retire(b) -- The last worker has no successor to wait for.
 		assert.equal(0, count_workers(node))

@@ -8,7 +8,6 @@ local workers = require "cluster.worker_commands"
 local proc, OPTIONS, route = harness.proc, workers.OPTIONS, workers.route
 local wait_for, wait_for_route = workers.wait_for, workers.wait_for_route
 
-local NODE = os.getenv("NODE") or "node"
 local NO_CLUSTER = { nodes = 1, start = false }
 local SECURE = { nodes = 1, tls = true, auth = "secret-of-admin" }
 
@@ -37,7 +36,7 @@ local function start(c, program, variables)
 	local sh = shell(c)
 	sh:write("veena.mjs", harness.read("contrib/node/veena.mjs"))
 	sh:write("program.mjs", PRELUDE .. program)
-	local wait, out = sh:start(("%s exec %s program.mjs"):format(variables or "VEENA_TOKEN=" .. (c.token or ""), NODE))
+	local wait, out = sh:start(("%s exec node program.mjs"):format(variables or "VEENA_TOKEN=" .. (c.token or "")))
 	return { wait = wait, out = out, pid = tonumber((wait_for(out, "^pid (%d+)\n"))), sh = sh }
 end
 
@@ -167,7 +166,7 @@ const worker = new Worker("jobs", async (shard, signal) => {
   const leftMs = shard.leaseLeftMs();
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, leftMs + 20);
   seen = [leftMs > 0 && leftMs <= 3000, signal.aborted, shard.isActive(), signal.aborted, shard.leaseLeftMs()];
-});
+}, { outliveLease: true });
 await worker.run();
 assert.deepEqual(seen, [true, false, false, true, 0]);
 ]]))
@@ -235,19 +234,16 @@ end)
 describe("the Node client", function()
 	harness.case("hashes keys as the manual and the API's description do", NO_CLUSTER, function(c)
 		local rows = {}
-		local reference = harness.read("docs/reference/worker-clients.md")
-		for key, crc, of_12 in reference:gmatch("\n| `([^`]+)` | `(%x+)` | (%d+) |") do
+		for key, crc, of_12 in harness.read("docs/http-api.md"):gmatch("\n| `([^`]+)` | `(%x+)` | (%d+) |") do
 			rows[key] = { tonumber(crc, 16), tonumber(of_12) }
 		end
-		for path, pattern in pairs { ["docs/http-api.md"] = "\n| `([^`]+)` | `(%x+)` | (%d+) |",
-			["contrib/openapi.yaml"] = "`([^` ]+)` has [%a ]-(%x+) and belongs to shard (%d+) of 12" } do
-			local count = 0
-			for key, crc, of_12 in harness.read(path):gmatch(pattern) do
-				assert.same(rows[key], { tonumber(crc, 16), tonumber(of_12) })
-				count = count + 1
-			end
-			assert.equal(2, count, path)
+		local count = 0
+		local pattern = "`([^` ]+)` has [%a ]-(%x+) and belongs to shard (%d+) of 12"
+		for key, crc, of_12 in harness.read("contrib/openapi.yaml"):gmatch(pattern) do
+			assert.same(rows[key], { tonumber(crc, 16), tonumber(of_12) })
+			count = count + 1
 		end
+		assert.equal(2, count)
 		finish(start(c, ([[
 for (const [key, expected] of Object.entries(%s)) {
   assert.deepEqual([shardOf(key, 2 ** 32), shardOf(Buffer.from(key), 12)], expected);
@@ -362,8 +358,8 @@ describe("the Node package", function()
 	local function check_counter(c, sh, script)
 		local n, port = workers.set_up(c, 20, { partitions = 2 }), proc.free_ports(1)[1]
 		local host = ("127.79.%d.%d"):format(port // 256, port % 256)
-		local wait, out = sh:start(("echo pid $$; VEENA_TOKEN=%s exec %s %s jobs %s 18100")
-			:format(c.token, NODE, script, host))
+		local wait, out = sh:start(("echo pid $$; VEENA_TOKEN=%s exec node %s jobs %s 18100")
+			:format(c.token, script, host))
 		local curl = "curl -s --noproxy '*' -w %{http_code} "
 		harness.eventually(20000, "both shards run", function()
 			local routes = n:get("/v1/topics/jobs/routes", 200).json.routes
@@ -387,8 +383,23 @@ describe("the Node package", function()
 		sh:write("package.json", "{}")
 		sh:ok("mkdir contrib && cp -r $OLDPWD/contrib/node contrib && export npm_config_offline=true npm_config_audit=false "
 			.. "npm_config_update_notifier=false && " .. install .. " && mv contrib/node/counter.mjs . && rm -r contrib")
-		assert.equal("README.md\npackage.json\nveena.mjs\n", sh:ok("LC_ALL=C ls node_modules/veena"))
+		assert.equal("README.md\npackage.json\nveena.d.mts\nveena.mjs\n", sh:ok("LC_ALL=C ls node_modules/veena"))
 		assert.equal("veena\n", sh:ok("ls node_modules"))
 		check_counter(c, sh, "counter.mjs")
+
+		local tsc = "tests/node_modules/typescript/bin/tsc"
+		if os.execute("test -e " .. tsc) then
+			sh:write("main.mts", [[
+import { Worker, type WarmingShard } from "veena";
+const warm = async (shard: WarmingShard) => [shard.number];
+await new Worker("jobs", async (shard, signal, rows) => {
+  rows.push(shard.token);
+  // @ts-expect-error The state has the type that `warm` returns.
+  rows.push(signal);
+}, { warm }).run();
+]])
+			sh:ok("node $OLDPWD/" .. tsc .. " --strict --noEmit --module nodenext --types node "
+				.. "--typeRoots $OLDPWD/tests/node_modules/@types main.mts")
+		end
 	end)
 end)

@@ -18,8 +18,8 @@ def wait_for_file(name):
 local function start(c, partitions, program)
 	local n, sh = workers.set_up(c, 20, { partitions = partitions }), shell(c)
 	sh:write("program.py", PRELUDE .. program)
-	local wait, out = sh:start(("VEENA_TOKEN=%s PYTHONPATH=$OLDPWD/contrib/python exec /usr/bin/python3 -Bu program.py")
-		:format(c.token))
+	local wait, out = sh:start(("VEENA_TOKEN=%s PYTHONPATH=$OLDPWD/contrib/python exec %s -Bu program.py")
+		:format(c.token, harness.python()))
 	return n, { wait = wait, out = out, pid = tonumber((wait_for(out, "pid (%d+)\n"))), sh = sh }
 end
 
@@ -41,8 +41,9 @@ def work(shard, run):
         child.join()
         codes.add(child.exitcode)
     if os.fork() == 0:
-        print("child", signal.getsignal(signal.SIGINT) is signal.default_int_handler,
-              signal.getsignal(signal.SIGHUP) == signal.SIG_IGN, codes)
+        is_default = signal.getsignal(signal.SIGINT) is signal.default_int_handler
+        is_ignored = signal.getsignal(signal.SIGHUP) == signal.SIG_IGN
+        os.write(1, f"child {is_default} {is_ignored} {codes}\n".encode())  # in one piece, beside the parent's warning
         os._exit(0)
     run.sleep()
 

@@ -19,24 +19,6 @@ def work(shard, run):
 veena.Worker("jobs", work, addr="127.0.0.1:1", reports_running=True, http=("127.0.0.1", int(sys.argv[1]))).run()
 ]]
 
-local RELEASED_PROGRAM = [[
-import os, time, worker
-
-def work(shard, is_active):
-    print("%s/%d has token %d" % shard)
-    w.leaving = True
-    while is_active():
-        time.sleep(0.01)
-
-class Extended(worker.Worker):
-    def run_shard(self, shard):
-        print("status", self.call("GET", "/changes?version=1", None, 30)[0])
-        super().run_shard(shard)
-
-w = Extended([os.getenv("VEENA_URL")], "unused", ["jobs"], work)
-w.run()
-]]
-
 local ROUTES_PROGRAM = [[
 import os, threading, time, veena
 
@@ -77,47 +59,17 @@ routes = None
 wait_until(lambda: threading.active_count() == 1)
 ]]
 
--- The server responds as 0.4.0 does. Only its stream has the new address.
-local OLD_SERVER_PROGRAM = [[
-import http.server, json, threading, time, veena
-
-def table(addr):
-    return {"routes": [{"partition": 0, "leader": "b1", "addr": addr, "alive": True}]}
-
-RESPONSES = {
-    "/v1/topics/t/routes": (200, table("old:1")),
-    "/v1/topics/t/routes/watch": (200, {"op": "put", "index": 7, "record": table("new:1")}),
-    "/v1/topics/t/routes/watch?changes=true": (400, {"code": "bad_parameter", "error": "unknown parameter"}),
-}
-
-class Handler(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        status, body = RESPONSES[self.path]
-        self.send_response(status)
-        self.send_header("X-Veena-Node", "n1")
-        self.end_headers()
-        self.wfile.write(json.dumps(body).encode() + b"\n")
-
-server = http.server.HTTPServer(("127.0.0.1", 0), Handler)
-threading.Thread(target=server.serve_forever, daemon=True).start()
-routes = veena.Routes("t", veena.Client([f"http://127.0.0.1:{server.server_port}"]))
-deadline = time.monotonic() + 30
-while routes.lookup("a").addr != "new:1":
-    assert time.monotonic() < deadline
-    time.sleep(0.01)
-server.shutdown()
-]]
-
 describe("the Python package", function()
 	local options = { nodes = 1, tls = true, auth = "secret-of-admin" }
 	harness.case("installs, reads the variables of client.env, and reports its shards", options, function(c)
 		local n, sh, port = workers.set_up(c, 20, { partitions = 1 }), shell(c), proc.free_ports(1)[1]
+		-- Only Debian's interpreter has setuptools without a download. python_programs_spec.lua uses the current one.
 		sh:ok("cp -r $OLDPWD/contrib/python source && /usr/bin/python3 -m pip install -q --no-index --no-build-isolation "
-			.. "--target site ./source && test -e site/veena/py.typed")
+			.. "--ignore-requires-python --no-compile --target site ./source && test -e site/veena/py.typed")
 		sh:write("program.py", PROGRAM)
 		sh:write("password", "\u{feff}\r\nsecret-of-jobs\r\n")
 		local python = " VEENA_URL=https://127.0.0.1:" .. proc.free_ports(1)[1] .. ",$N1 "
-			.. "VEENA_CACERT=ca.pem VEENA_USER=jobs PYTHONPATH=site exec /usr/bin/python3 -u "
+			.. "VEENA_CACERT=ca.pem VEENA_USER=jobs PYTHONPATH=site exec " .. harness.python() .. " -u "
 		local wait, out = sh:start("echo pid $$; VEENA_PASSWORD=secret-of-jobs" .. python .. "program.py " .. port)
 		harness.eventually(20000, "health has the exception", function()
 			return n:get("/v1/health").body:find("RuntimeError: no database"), harness.read(out)
@@ -141,31 +93,6 @@ describe("the Python package", function()
 		Fleet.build(c):add_broker("b1", { heartbeats = false })
 		n:post("/v1/topics", { name = "t" }, 201)
 		sh:write("program.py", ROUTES_PROGRAM)
-		sh:ok("PYTHONPATH=$OLDPWD/contrib/python /usr/bin/python3 -B program.py")
-	end)
-
-	harness.case("follows the whole tables of a server before 0.5.0", { nodes = 1, start = false }, function(c)
-		local sh = shell(c)
-		sh:write("program.py", OLD_SERVER_PROGRAM)
-		sh:ok("PYTHONPATH=$OLDPWD/contrib/python /usr/bin/python3 -B program.py")
-	end)
-
-	harness.case("has a worker.py that reads client.env, and gives up a failing shard", options, function(c)
-		local n = workers.set_up(c, 20, { partitions = 1 })
-		local _, out = shell(c):start("VEENA_URL=$N1 VEENA_CACERT=ca.pem VEENA_USER=jobs VEENA_PASSWORD=secret-of-jobs "
-			.. "WORKER_TOPIC=jobs WORKER_NAME=a WORKER_LOG=missing/log exec /usr/bin/python3 $OLDPWD/contrib/workers/worker.py")
-		harness.eventually(60000, "health has the exception", function()
-			return n:get("/v1/health").body:find("FileNotFoundError"), harness.read(out)
-		end)
-	end)
-
-	harness.case("keeps the path and interface of worker.py, and needs no token", { nodes = 1 }, function(c)
-		local sh = shell(c)
-		sh:ok("veena topics create jobs --partitions 1 --stateless; touch work.log")
-		sh:write("program.py", RELEASED_PROGRAM)
-		sh:ok("cp $OLDPWD/contrib/workers/worker.py . && /usr/bin/python3 -B program.py", "status 200\njobs/0 has token")
-		sh:start("WORKER_TOPIC=jobs WORKER_NAME=a WORKER_LOG=work.log "
-			.. "exec /usr/bin/python3 -B $OLDPWD/contrib/workers/worker.py")
-		wait_for(c.dir .. "/work.log", "^a jobs 0 %d+\n")
+		sh:ok("PYTHONPATH=$OLDPWD/contrib/python " .. harness.python() .. " -B program.py")
 	end)
 end)

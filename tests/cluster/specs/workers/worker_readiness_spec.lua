@@ -55,7 +55,7 @@ describe("veena worker", function()
 		proc.kill(stranger, proc.SIGKILL)
 		assert.equal(host .. ":18100", wait_for_route(n, "alive", true).addr)
 		local login = ("VEENA_TOKEN=%s "):format(c.token)
-		local client = login .. "PYTHONPATH=$OLDPWD/contrib/python /usr/bin/python3 -B "
+		local client = login .. "PYTHONPATH=$OLDPWD/contrib/python " .. harness.python() .. " -B "
 			.. "$OLDPWD/contrib/workers/cache/client.py jobs "
 		sh:ok(client .. "größe large")
 		assert.equal("large\n", sh:ok(client .. "größe"))
@@ -88,38 +88,6 @@ describe("veena worker", function()
 		local _, out = sh:start(("chmod +x job; VEENA_TOKEN=%s exec veena worker --topic jobs --addr 0.0.0.0:80 ./job")
 			:format(c.token))
 		wait_for(out, "other hosts cannot reach.*must not end in CRLF")
-	end)
-
-	local held_back = { nodes = 1, alone = true, auth = OPTIONS.auth, flags = { "--max-entry-type", "143" } }
-	harness.case("begins to report states when an upgrade ends, without a restart", held_back, function(c)
-		local n, port = set_up(c, 20, { partitions = 2 }), proc.free_ports(1)[1]
-		local w = start(c, "a", "exec sleep 100", "--http", "127.0.0.1:" .. port, "--ready-after", "0",
-			"--addr", "127.0.0.1:8100", "--shard-ports")
-		wait_for(w.out, "will not show the shards' ports.*running.*running")
-		wait_for_probe(port, "200 OK")
-		n:kill()
-		c.flags = { "--bootstrap" }
-		n:start()
-		wait_for(w.out, ": ready\n")
-		harness.eventually(20000, "the route has the port", function()
-			return n:get("/v1/topics/jobs/routes", 200).json.routes[2].addr == "127.0.0.1:8101"
-		end)
-		assert.not_matches("stopped", harness.read(w.out))
-	end)
-
-	local format_6 = { nodes = 1, alone = true, auth = OPTIONS.auth, flags = { "--max-entry-type", "162" } }
-	harness.case("waits for its first live check also before format 7", format_6, function(c)
-		local port = proc.free_ports(1)[1]
-		local n = set_up(c, 20, { partitions = 1 })
-		local w = start(c, "a", "exec sleep 100", "--http", "127.0.0.1:" .. port, "--ready-after", "0",
-			"--live-interval", "1h", "--live-check", ("test -e %s.ok"):format(c.log))
-		wait_for(w.out, "jobs/0: running")
-		wait_for_probe(port, "503.*none of its shards has passed its live check")
-		wait_for_route(n, "alive", true)
-		assert.not_matches(": ready\n", harness.read(w.out))
-		write(c.log .. ".ok", "")
-		wait_for_probe(port, "200 OK")
-		wait_for(w.out, ": ready\n")
 	end)
 
 	harness.case("survives any bytes on its probe's port", OPTIONS, function(c)

@@ -103,6 +103,21 @@ describe("a reload of veena worker", function()
 		assert_healthy()
 	end)
 
+	harness.case("waits for the pause of a growing topic, and then detects a bad release", OPTIONS, function(c)
+		local n = set_up(c, 20, { partitions = 1 })
+		local w = start(c, "a", [[test ! -e "$0.bad" || exit 3
+			trap 'echo stopping >>"$0"; until [ -e "$0.done" ]; do sleep 0.05; done; exit' TERM
+			sleep 100 & wait]], "--grace", "1h", "--ready-after", "500ms")
+		wait_for(w.out, ": ready\n")
+		n:patch("/v1/topics/jobs", { partitions = 2 }, 200)
+		wait_for(c.log, "stopping")
+		write(c.log .. ".bad", "")
+		local wait = shell(c):start("veena reload " .. w.pid)
+		wait_for(w.out, "the reload waits until jobs")
+		write(c.log .. ".done", "")
+		assert.equal(1, (wait()))
+	end)
+
 	harness.case("names the worker if it is given one of its descendants", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 1 })
 		local w = start(c, "a", 'echo "reaper $PPID" >>"$0"; exec sleep 100')

@@ -1,0 +1,390 @@
+--!veena 2
+-- Decides when the balance may move. It moves in *rounds*, which bound its moves whatever the goals and the load do.
+--
+--   * An event starts a round at once, also in the middle of another. Events are the changes of the members, the
+--     settings and the policies.
+--   * A change in the number of replicas or of eligible workers starts a round that leaves the load alone. So does a
+--     new Raft leader, if its predecessor was balancing.
+--   * A *tenant* is a stateless topic of one shard. One that comes or goes starts no round, and ends one that is idle,
+--     so that it restarts no other. With tenants, the counts always wait for a round.
+--   * Otherwise a round starts once an imbalance has lasted for balance_after_s, or longer if it is slight, and a pause
+--     has passed since the last such round. That pause doubles each time, until the fleet has been calm for an hour.
+--     After two such rounds, a rate needs twice its tolerance for three hours.
+--   * A round ends when it has nothing left to do, or when it has made about one move for each replica. One for a rate
+--     first *reviews* its result by averages that have caught up, or it could leave a gap just at the tolerance.
+--   * Noise cannot change counts without load reports, or a goal's preference. Those use up the last round's moves
+--     at any time.
+--
+-- A step that has to wait still searches, because that shows whether the imbalance lasts. Its changes count as made
+-- until the step ends. Repairs, drains, full disks and broken rules never wait.
+
+local clock = require "engine.clock"
+local fleet = require "engine.read.fleet"
+local model = require "engine.read.model"
+local obstacles = require "engine.report.obstacles"
+local outcome = require "engine.report.outcome"
+local slots = require "engine.admit.slots"
+local sums = require "engine.goals.sums"
+
+local rounds = {}
+
+---What the core keeps for the next pass. It stores only numbers, so 0 stands for false or for never.
+---@class engine.RoundMemory
+---@field digest number that of the members, the settings and the policies
+---@field tenants number a digest of the tenants; 0 without any
+---@field replicas number how many there are, apart from tenants
+---@field eligible number how many members are
+---@field standing number it rises when a worker that was held back may get shards again
+---@field is_open number
+---@field is_idle number it is open only to wait for reports
+---@field covers_load number the position of the one goal for a load that may move; 1 for all of them
+---@field is_lasting number no event has started the round
+---@field left number the moves that it may still make
+---@field planned number the moves that the last pass has planned for it
+---@field active_at number when the round last had something to do, or until when it expects to
+---@field review_at number when the averages will have caught up with the change that started it
+---@field ended_at number when a round without an event last had something to do
+---@field pause_s number the least time from then until the next one
+---@field repeated_at number when a round for a rate last followed another round within an hour
+---@field since number when the imbalance began that waits for a round
+---@field wait_s number how long it has to last
+---@field goal number the position of the goal that has found it
+---@field from number the index of its fuller member
+---@field to number that of its emptier one
+---@field peak number the widest gap between those two so far
+---@field doubted number the position of the first goal whose clear imbalance has passed by itself since the last round
+
+---@class engine.Round
+---@field memory engine.RoundMemory
+---@field is_review? boolean this pass goes on with the balance, down to half of the tolerance
+---@field is_suspended? boolean the round only waits for its last copies, after which some searches have yet to run
+---@field is_waiting? boolean the changes of the current step have to wait
+---@field has_run? boolean a step of the balance has run in this pass
+---@field is_busy? boolean one that need not wait has found something to do
+---@field is_counted? boolean the current step's changes count against the round
+---@field step engine.Move[] the changes that the current step has proposed
+---@field holds integer how many moves the rules had held when it began
+---@field wishes engine.Wish[] for each step that had to wait
+
+---@class engine.Wish
+---@field goal engine.Goal
+---@field move? engine.Move its first change; nil if the policy's rules have held them all
+
+local HOUR_S <const> = 3600
+-- An average remembers a burst for minutes after its end, but the gap then keeps shrinking. So an imbalance has lasted
+-- only while its gap keeps this part of its peak.
+local STEADY <const> = 0.6
+-- The error of an average lasts about as long as its window, so it can hold a small gap open for minutes. A gap below
+-- this many tolerances therefore has to last longer, in proportion.
+local CLEAR <const> = 4
+
+-- ---- the start of a pass ----
+
+---@type fun(plan: engine.Plan): boolean
+local function balances_rate(plan)
+  return plan.sums ~= nil or plan.leader_sums ~= nil or plan.options.metric ~= "bytes"
+end
+
+---@type fun(plan: engine.Plan, covers_load: number, is_lasting: boolean)
+local function open(plan, covers_load, is_lasting)
+  local memory = plan.round.memory
+  local waiting = memory.since > 0 and plan.goals[memory.goal]
+  memory.is_open = 1
+  memory.is_idle = 0
+  memory.covers_load = covers_load
+  memory.is_lasting = is_lasting and 1 or 0
+  memory.left = fleet.count_replicas(plan) + #plan.members
+  memory.active_at = clock.stamp(plan)
+  if covers_load == 0 then
+    memory.review_at = 0
+  elseif waiting and waiting.find_gap and waiting.metric ~= "bytes" then -- The averages lag, so more moves will follow.
+    memory.review_at = memory.active_at + plan.options.average_s
+  end
+  memory.active_at = math.max(memory.active_at, memory.review_at)
+  if covers_load > 0 or is_lasting then
+    memory.since = 0
+    memory.doubted = 0
+  end
+end
+
+---@type fun(plan: engine.Plan): number
+local function find_start(plan)
+  local memory = plan.round.memory
+  return math.max(memory.since + memory.wait_s, memory.ended_at + memory.pause_s)
+end
+
+---@type fun(plan: engine.Plan)
+local function open_lasting(plan)
+  local memory = plan.round.memory
+  if memory.since - memory.ended_at >= HOUR_S then
+    memory.pause_s = 0
+  end
+  local loads = memory.pause_s == 0 and 1 or memory.goal -- Loads that keep needing rounds may be undoing each other.
+  memory.pause_s = math.min(HOUR_S, math.max(2 * memory.pause_s, plan.options.balance_after_s))
+  local goal = plan.goals[memory.goal]
+  open(plan, goal and goal.find_gap and loads or 0, true)
+  if memory.review_at > 0 and memory.pause_s > plan.options.balance_after_s then
+    memory.repeated_at = clock.stamp(plan)
+  end
+end
+
+---The round ended with the last Raft leader, but the stored state shows whether there was one.
+---@type fun(plan: engine.Plan): boolean
+local function was_balancing(plan)
+  for _, m in ipairs(plan.eligible) do
+    local is_new = m.singles + m.replicas == 0 or clock.is_since_election(plan, plan.cluster:member(m.id).status_since)
+    if is_new and not m.has_zero_weight then
+      return true
+    end
+  end
+  return plan.slots.moving > 0 or clock.is_since_election(plan, model.totals(plan).moved_at)
+end
+
+---Call this once the moves in flight have been read.
+---@type fun(plan: engine.Plan)
+function rounds.begin(plan)
+  local memory = { digest = 0, tenants = 0, replicas = 0, eligible = 0, is_open = 0, is_idle = 0, covers_load = 0,
+    is_lasting = 0, left = 0, planned = 0, active_at = 0, review_at = 0, ended_at = 0, pause_s = 0, since = 0,
+    wait_s = 0, goal = 0, from = 0, to = 0, peak = 0, doubted = 0, standing = 0, repeated_at = 0 }
+  local is_known, started, digest, tenants, shards, standing = plan.cluster:engine_round(memory, plan.options)
+  plan.round = { memory = memory, step = {}, holds = 0, wishes = {} }
+  memory.left = math.max(0, memory.left - math.min(memory.planned, started))
+  memory.planned = 0
+  local has_clock_jumped = clock.is_before(plan, math.max(memory.since, memory.ended_at) - 1)
+  local replicas = shards or fleet.count_replicas(plan)
+  -- A broken tenant makes its workers ineligible for a while, which must restart no other tenant.
+  local has_other_counts = memory.replicas ~= replicas or tenants == 0 and memory.eligible ~= #plan.eligible
+    or (standing or 0) > memory.standing
+  if memory.left == 0 or memory.is_idle == 1 and memory.tenants ~= tenants then
+    memory.is_open = 0
+  end
+  local is_suspended = memory.is_idle == 1 and plan.slots.moving > 0 and balances_rate(plan)
+    and not clock.is_recent(plan, memory.active_at, fleet.REPORT_S)
+  if not is_known and plan.options.balance_after_s > 0 and clock.is_new_leader(plan, fleet.REPORT_S) then
+    open(plan, 0, false)
+    memory.is_open = was_balancing(plan) and 1 or 0
+  elseif memory.digest ~= digest or plan.options.balance_after_s == 0 or has_clock_jumped then
+    open(plan, 1, false)
+    memory.ended_at = 0
+  elseif memory.since > 0 and not clock.is_before(plan, find_start(plan)) then
+    open_lasting(plan)
+  elseif has_other_counts and (memory.is_open == 0 or is_suspended) then
+    open(plan, 0, false)
+  end
+  if memory.review_at > 0 and not clock.is_before(plan, memory.review_at) then
+    memory.review_at = 0
+    plan.round.is_review = memory.is_open == 1
+  end
+  plan.round.is_suspended = is_suspended and memory.is_idle == 1
+  if plan.round.is_suspended and memory.is_lasting == 0 then
+    memory.covers_load = 0 -- No imbalance has lasted, so it would resume with whatever burst the averages hold by then.
+  end
+  memory.digest = digest
+  memory.tenants = tenants
+  memory.replicas = replicas
+  memory.eligible = #plan.eligible
+  memory.standing = standing or 0
+end
+
+---Returns true once the round has made a third of its moves, which few fleets need unless the goals undo each other.
+---@type fun(plan: engine.Plan): boolean
+function rounds.is_long(plan)
+  return plan.round.memory.left < 2 / 3 * plan.round.memory.replicas
+end
+
+---Returns the factor of the tolerance at which a rate starts the next round. If its rounds keep following each other,
+---the averages are probably too rough for the tolerance, and each round has copied their errors into the fleet.
+---@type fun(plan: engine.Plan, metric: string): number
+function rounds.scale_tolerance(plan, metric)
+  local memory = plan.round.memory
+  if memory.is_open == 0 and metric ~= "bytes" and clock.is_recent(plan, memory.repeated_at, 3 * HOUR_S) then
+    return 2
+  end
+  return 1
+end
+
+-- ---- the steps ----
+
+---Returns true if a reported number limits the moves for the counts, or will once a new Raft leader has the reports.
+---@type fun(plan: engine.Plan): boolean
+local function depends_on_load(plan)
+  return plan.survey.mean > 0 or balances_rate(plan) and (plan.has_load or fleet.is_of_workers(plan))
+end
+
+---@type fun(plan: engine.Plan, goal: engine.Goal): boolean
+local function must_wait(plan, goal)
+  local memory = plan.round.memory
+  local is_closed = memory.is_open == 0 or plan.round.is_suspended == true
+  if goal.find_gap then
+    local is_covered = memory.covers_load == plan.positions[goal] or memory.covers_load == 1
+      and (memory.is_lasting == 1 or plan.options.balance_after_s == 0
+        or not sums.is_young(plan, assert(goal.metric)))
+    return is_closed or not is_covered
+  elseif goal.balances and (depends_on_load(plan) or memory.tenants > 0) then
+    return is_closed
+  end
+  return memory.left == 0
+end
+
+---Transfers that even out the numbers of leaderships copy nothing and read no load, so they never wait.
+---@type fun(plan: engine.Plan)
+function rounds.begin_step(plan)
+  local round = plan.round
+  local goal = plan.goal
+  local is_preference = goal.is_own and not goal.problem and plan.position > 1
+  if plan.plans_transfers then
+    round.is_counted = goal.find_gap ~= nil
+  else
+    round.is_counted = plan.cause.kind == "balance" or is_preference and plan.cause.kind == "goal"
+  end
+  if round.is_counted then
+    round.step = {}
+    round.has_run = true
+    round.is_waiting = must_wait(plan, goal)
+    round.holds = plan.outcome.held_count
+  end
+end
+
+---Notes changes that the current step proposes. Returns true if they have to wait, and then they only take their slots.
+---@type fun(plan: engine.Plan, moves: engine.Move[]): boolean?
+function rounds.holds(plan, moves)
+  table.move(moves, 1, #moves, #plan.round.step + 1, plan.round.step)
+  return plan.round.is_waiting
+end
+
+---@type fun(plan: engine.Plan, move: engine.Move)
+local function undo(plan, move)
+  if plan.plans_transfers then
+    model.shift_leader(plan, move.p, assert(move.from))
+    plan.slots.transfers = plan.slots.transfers + 1
+  else
+    model.take_back(move)
+    slots.vacate(plan, move.p)
+  end
+  move.p.busy = false
+  outcome.postpone(plan, move.p, plan.cause.kind, obstacles.ROUND)
+end
+
+---@type fun(plan: engine.Plan)
+function rounds.end_step(plan)
+  local round = plan.round
+  if not round.is_counted then
+    return
+  end
+  local moves = round.step
+  local has_wish = moves[1] ~= nil or plan.outcome.held_count > round.holds
+  if not round.is_waiting then
+    round.is_busy = round.is_busy or has_wish
+    round.memory.planned = round.memory.planned + #moves
+  elseif has_wish then
+    local first = round.wishes[1]
+    if plan.goal.find_gap or not (first and first.goal.find_gap) then -- An uneven load also lets the counts move.
+      table.insert(round.wishes, { goal = plan.goal, move = moves[1] })
+    end
+    for i = #moves, 1, -1 do
+      undo(plan, moves[i])
+    end
+  end
+  round.is_waiting = nil
+end
+
+-- ---- the end of a pass ----
+
+---@type fun(plan: engine.Plan, wish: engine.Wish): boolean
+local function follows_varying_rate(plan, wish)
+  for i = 1, wish.move and plan.positions[wish.goal] - 1 or 0 do
+    if sums.varies(wish.move.p, plan.goals[i].metric) then
+      return true
+    end
+  end
+  return false
+end
+
+---Returns the gap between two members, which is 0 for a goal without a load, and how long the wish has to last.
+---
+---A goal moves only as far as the earlier loads permit. If their noise has made its wish come and go, a wide gap
+---proves nothing. Uneven counts then wait longest, because they do no harm under an even load.
+---@type fun(plan: engine.Plan, wish: engine.Wish, from: engine.Member?, to: engine.Member?): number, number
+local function measure(plan, wish, from, to)
+  local wait_s = plan.options.balance_after_s
+  local doubted = plan.round.memory.doubted
+  local is_doubted = doubted > 0 and doubted <= plan.positions[wish.goal] and follows_varying_rate(plan, wish)
+  if not (wish.goal.find_gap and from and to and plan.pool_of[to.pool]) then
+    return 0, math.max(wait_s, is_doubted and HOUR_S or 0)
+  end
+  local gap, tolerance = wish.goal.find_gap(from, to)
+  if is_doubted then
+    wait_s = CLEAR * wait_s
+  elseif wish.move and tolerance > 0 and gap < CLEAR * tolerance and sums.varies(wish.move.p, wish.goal.metric) then
+    wait_s = math.ceil(wait_s * CLEAR * tolerance / math.max(gap, tolerance))
+  end
+  return math.max(0, gap), wait_s
+end
+
+---@type fun(plan: engine.Plan): boolean
+local function has_lasted(plan)
+  local memory = plan.round.memory
+  for _, wish in ipairs(plan.round.wishes) do
+    if plan.positions[wish.goal] == memory.goal then
+      local gap, wait_s = measure(plan, wish, plan.members[memory.from], plan.members[memory.to])
+      memory.peak = math.max(memory.peak, gap)
+      memory.wait_s = math.min(memory.wait_s, wait_s)
+      return gap >= STEADY * memory.peak
+    end
+  end
+  local was_clear = memory.wait_s == plan.options.balance_after_s
+  if was_clear and (memory.doubted == 0 or memory.goal < memory.doubted) then
+    memory.doubted = memory.goal
+  end
+  return false
+end
+
+---Begins to time the wish, unless an imbalance is timed whose round comes sooner.
+---@type fun(plan: engine.Plan, wish: engine.Wish)
+local function watch(plan, wish)
+  local memory = plan.round.memory
+  local from = wish.move and wish.move.from
+  local to = wish.move and wish.move.to
+  local gap, wait_s = measure(plan, wish, from, to)
+  if memory.since == 0 or clock.now(plan) + wait_s < memory.since + memory.wait_s then
+    memory.since = clock.now(plan)
+    memory.wait_s = wait_s
+    memory.goal = plan.positions[wish.goal]
+    memory.from = from and from.index or 0
+    memory.to = to and to.index or 0
+    memory.peak = gap
+  end
+end
+
+---Call this after the last step.
+---@type fun(plan: engine.Plan)
+function rounds.finish(plan)
+  local round = plan.round
+  local memory = round.memory
+  -- A round for a rate becomes idle before its last copies end, or it would chase bursts for as long as they take.
+  local has_searched = plan.slots.moving == 0 or plan.slots.moves > 0 and plan.has_load and balances_rate(plan)
+  local is_conclusive = round.has_run and has_searched and not plan.outcome.unfinished_goal
+  if is_conclusive and memory.since > 0 and not has_lasted(plan) then
+    memory.since = 0
+  end
+  for _, wish in ipairs(round.wishes) do
+    watch(plan, wish)
+    outcome.await_round(plan, plan.goals[memory.goal] or wish.goal, find_start(plan))
+  end
+  if memory.is_open > 0 then -- It stays open until every member has reported after the last move.
+    if round.is_busy or not is_conclusive then
+      memory.is_idle = 0
+      memory.active_at = math.max(memory.active_at, clock.now(plan))
+      if memory.is_lasting == 1 then
+        memory.ended_at = clock.now(plan)
+      end
+    elseif plan.slots.moving == 0
+      and not (depends_on_load(plan) and clock.is_recent(plan, memory.active_at, fleet.REPORT_S)) then
+      memory.is_open = 0
+    else
+      memory.is_idle = 1
+    end
+  end
+end
+
+return rounds

@@ -1,0 +1,388 @@
+-- The balance moves in rounds, which events and lasting imbalances start.
+
+local veena = require "veena.spec"
+local dice = require "veena.spec.dice"
+
+local HOUR_S = 3600
+local BY_CPU = { rebalance = veena.shipped("rebalance", { extra_metrics = "cpu" }) }
+local SEEDS = os.getenv("SCALE") == "full" and 10 or 2
+
+---Returns four workers, whose shards have these loads.
+---@type fun(loads: number[]): table
+local function describe_group(loads)
+  local description = { members = {}, topics = { { name = "jobs", partitions = #loads } }, assignments = {} }
+  for i = 1, 4 do
+    description.members[i] = { id = "w" .. i, kind = "worker", stats = { cpu = 1.5 } }
+  end
+  for i, cpu in ipairs(loads) do
+    description.assignments[i] = { topic = "jobs", partition = i - 1, owner_id = "w" .. (i - 1) % 4 + 1,
+      stats = { cpu = cpu } }
+  end
+  return description
+end
+
+---Returns a group of 48 shards that has been balanced for a quarter of an hour. With `skew`, their loads differ.
+---@type fun(options: table, skew: number?): veena.Brokers, number[]
+local function start(options, skew)
+  local d = dice.new((options.seed or 1) << 24)
+  local loads = {}
+  for i = 1, 48 do
+    loads[i] = 0.3 * math.exp((skew or 0) * d:normal())
+  end
+  options.report_s = options.report_s or 10
+  local workers = veena.brokers(veena.cluster(describe_group(loads)), options)
+  workers:run(BY_CPU, 900)
+  return workers, loads
+end
+
+---Multiplies the loads of the shards that are now on the worker, and gives all others their usual load.
+---@type fun(workers: veena.Brokers, loads: number[], id: string, factor: number)
+local function heat(workers, loads, id, factor)
+  for i, a in ipairs(workers.cluster:assignments("jobs")) do
+    workers:set_load("jobs", a.partition, { cpu = loads[i] * (a.owner_id == id and factor or 1) })
+  end
+end
+
+---Returns the difference between the busiest and the idlest worker, as a fraction of the mean.
+---@type fun(workers: veena.Brokers): number
+local function find_gap(workers)
+  local sums = {}
+  local total = 0
+  for i, m in ipairs(workers.cluster:members()) do
+    sums[i] = workers:load(m.id, "cpu")
+    total = total + sums[i]
+  end
+  return (math.max(table.unpack(sums)) - math.min(table.unpack(sums))) * #sums / total
+end
+
+---Returns workers whose imbalance has lasted for two minutes.
+---@type fun(): veena.Brokers
+local function start_waiting()
+  local workers, loads = start{}
+  heat(workers, loads, "w1", 3)
+  assert.same({}, workers:run(BY_CPU, 120).moves)
+  return workers
+end
+
+describe("workers that are balanced by cpu", function()
+  for seed = 1, SEEDS do
+    it("move nothing in an hour of pauses, seed " .. seed, function()
+      local workers = start({ seed = seed, noise = 0.1, pause_s = 30 }, 0.5)
+      assert.same({}, workers:run(BY_CPU, HOUR_S).moves)
+    end)
+
+    it("move nothing in an hour of bursts, seed " .. seed, function()
+      local workers = start{ seed = seed, noise = 0.05, burst = 3 }
+      assert.same({}, workers:run(BY_CPU, HOUR_S).moves)
+    end)
+
+    it("correct a doubled load within ten minutes, seed " .. seed, function()
+      local workers, loads = start({ seed = seed, noise = 0.1, warm_up = 2 }, 0.5)
+      heat(workers, loads, "w1", 2)
+      assert(find_gap(workers) > 0.6)
+      workers:run(BY_CPU, 600)
+      assert(find_gap(workers) < 0.2, find_gap(workers))
+    end)
+  end
+
+  it("correct a doubled load within ten minutes although an event comes first", function()
+    for _, event in ipairs{ { settings = { max_transfers = 77 } }, { members = { { id = "w5", kind = "worker" } } } } do
+      local workers, loads = start{ noise = 0.05 }
+      heat(workers, loads, "w1", 2)
+      workers:run(BY_CPU, 120)
+      workers:with(event)
+      workers:run(BY_CPU, 480)
+      assert.is_true(find_gap(workers) < 0.2)
+    end
+  end)
+
+  it("wait longer for a slight imbalance", function()
+    local workers, loads = start{ noise = 0.01 }
+    heat(workers, loads, "w1", 1.2)
+    assert.same({}, workers:run(BY_CPU, 720).moves)
+    workers:run(BY_CPU, 480)
+    assert(find_gap(workers) < 0.1, find_gap(workers))
+  end)
+
+  it("do not let a slight imbalance hold up a clear one", function()
+    local workers, loads = start{ noise = 0.01 }
+    heat(workers, loads, "w1", 1.13)
+    assert.same({}, workers:run(BY_CPU, 600).moves)
+    for _, a in ipairs(workers.cluster:assignments("jobs")) do
+      if a.owner_id == "w3" then
+        workers:set_load("jobs", a.partition, { cpu = 0.9 })
+      end
+    end
+    assert.is_not_nil(workers:run(BY_CPU, 480).moves[1])
+  end)
+
+  it("move nothing for one worker's burst, however long the averages remember it", function()
+    local workers, loads = start{}
+    heat(workers, loads, "w1", 20)
+    assert.same({}, workers:run(BY_CPU, 60).moves)
+    heat(workers, loads, "w1", 1)
+    assert.same({}, workers:run(BY_CPU, 1800).moves)
+  end)
+
+  it("follow a load that keeps shifting ever more slowly, until they have been calm", function()
+    local workers, loads = start{ report_s = 30 }
+    ---@type fun(id: string): integer
+    local function count_minutes_to_round(id)
+      heat(workers, loads, id, 2)
+      local minutes = 1
+      while not workers:run(BY_CPU, 60).moves[1] and minutes < 100 do
+        minutes = minutes + 1
+      end
+      workers:run(BY_CPU, 480)
+      return minutes
+    end
+    local waits = {}
+    for i = 1, 7 do
+      waits[i] = count_minutes_to_round("w" .. i % 4 + 1)
+    end
+    local text = table.concat(waits, " ")
+    assert(waits[1] <= 7 and waits[4] > 10 and waits[5] > 30 and waits[6] > 50 and waits[7] <= 61, text)
+    workers:run(BY_CPU, 2.5 * HOUR_S)
+    assert(count_minutes_to_round("w1") <= 7 and count_minutes_to_round("w2") <= 7)
+  end)
+end)
+
+describe("an imbalance that has not lasted yet", function()
+  it("is shown with its moves, and with the time of their round", function()
+    local c = start_waiting().cluster
+    local plan = veena.try(BY_CPU.rebalance, c)
+    assert.same({ {}, "waiting" }, { plan.intents, plan.state })
+    local hour, minute = plan.reason:match("^waiting: the goal load:cpu is not met, .* by (%d+):(%d+) UTC")
+    assert.near(240, (hour * HOUR_S + minute * 60 - c.now) % 86400, 60)
+    local wait = plan.queue.waits[1]
+    assert.same({ "jobs", "balance", "round" }, { wait.topic, wait.cause, wait.code })
+    assert.matches(("by %s:%s UTC"):format(hour, minute), wait.reason)
+  end)
+
+  it("still waits in a simulation's copy, which goes on to show the moves", function()
+    local copy = veena.cluster(veena.json(veena.describe(start_waiting().cluster)))
+    local report = veena.simulate(BY_CPU, copy)
+    assert.same({ true, 0 }, { report.converged and #report.moves > 0, report.round.after_moves })
+    assert.matches("starts by %d+:%d+ UTC", report.round.reason)
+  end)
+
+  local source = '--!veena 2\nreturn require("shipped.layout").with{ name = "any", forbids = function() end }'
+  for name, event in pairs{
+    member = { records = { members = { { id = "w5", kind = "worker" } } } },
+    setting = { records = { settings = { max_disk = 0.8 } } },
+    parameter = { rebalance = veena.shipped("rebalance", { extra_metrics = "cpu", tolerance = 0.11 }) },
+    layout = { layout = veena.policy{ source = source } },
+  } do
+    it("is corrected at once after a new " .. name, function()
+      local workers = start_waiting()
+      workers:with(event.records or {})
+      workers:run({ rebalance = event.rebalance or BY_CPU.rebalance, layout = event.layout }, 30)
+      assert(workers.cluster:holders("jobs").w1 < 10)
+    end)
+  end
+
+  it("is not chased by creates, which do not put its round off either", function()
+    local workers = start_waiting()
+    for i = 1, 8 do
+      workers:with{ topics = { { name = "a" .. i, partitions = 1, stateless = true } } }
+      for _, move in ipairs(workers:run(BY_CPU, 15).moves) do
+        assert.not_matches("cpu", move.reason)
+      end
+    end
+    assert.matches("cpu", workers:run(BY_CPU, 120).moves[1].reason)
+  end)
+
+  it("is not corrected after an election, but does not hold up a drain", function()
+    local workers = start_waiting()
+    workers:after{ leader = "n2" }
+    assert.same({}, workers:run(BY_CPU, 200).moves)
+    workers:after{ draining = { "w2" } }
+    workers:run(BY_CPU, 200)
+    assert.is_nil(workers.cluster:holders("jobs").w2)
+  end)
+
+  it("is corrected at once with balance_after_s = 0", function()
+    local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "cpu", balance_after_s = 0 }) }
+    local workers, loads = start{}
+    workers:run(policies, 300)
+    heat(workers, loads, "w1", 3)
+    assert.is_not_nil(workers:run(policies, 120).moves[1])
+  end)
+end)
+
+describe("brokers", function()
+  ---@type fun(count: integer, replicas: integer, loads: table[], options: table): veena.Brokers
+  local function start_brokers(count, replicas, loads, options)
+    local description = { members = {}, topics = { { name = "t", partitions = #loads, replicas = replicas } },
+      assignments = {} }
+    for i = 1, count do
+      description.members[i] = { id = "b" .. i, stats = { bytes = 0, capacity = 1e13 } }
+    end
+    for i, stats in ipairs(loads) do
+      local ids = {}
+      for k = 1, replicas do
+        ids[k] = "b" .. (i + k - 2) % count + 1
+      end
+      description.assignments[i] = { topic = "t", partition = i - 1, leader = ids[1], stats = stats,
+        replicas = replicas > 1 and ids or nil }
+    end
+    return veena.brokers(veena.cluster(description), options)
+  end
+
+  it("do not chase bursts while a long copy is in flight", function()
+    local loads = {}
+    for i = 1, 60 do
+      loads[i] = { bytes = i == 60 and 1e12 or 1e8, rate = 1000 }
+    end
+    local policies = { rebalance = veena.shipped("rebalance", { metric = "rate" }) }
+    local brokers = start_brokers(5, 1, loads, { noise = 0.05, burst = 3, copy_rate = 50e6 })
+    brokers:run(policies, 1800)
+    brokers:after{ draining = { "b5" } }
+    brokers:run(policies, 900)
+    assert.same({}, brokers:run(policies, 2 * HOUR_S).moves)
+    assert.is_not_nil(brokers:next_copy_s())
+  end)
+
+  it("do not chase bursts from one batch of slow copies to the next", function()
+    local loads = {}
+    for i = 1, 48 do
+      loads[i] = { bytes = 5e10, rate = 1000 + 10 * i }
+    end
+    local policies = { rebalance = veena.shipped("rebalance", { metric = "rate" }) }
+    local brokers = start_brokers(5, 1, loads, { burst = 4 })
+    brokers:with{ members = { { id = "new", stats = { bytes = 0, capacity = 1e13 } } } }
+    assert.is_true(#brokers:run(policies, 4 * HOUR_S).moves <= 20)
+  end)
+
+  it("do not spend a round on goals that undo each other when sizes vary", function()
+    local d = dice.new(9 << 24)
+    local loads = {}
+    for i = 1, 40 do
+      loads[i] = { bytes = math.floor(1e9 * math.exp(5 * d:fraction() - 2.5)) }
+    end
+    assert.is_true(#start_brokers(10, 3, loads, { size_noise = 0.01, seed = 9 }):run({}, HOUR_S).moves < 80)
+  end)
+
+  it("send a new broker nothing for balance while a repair is copied to it", function()
+    local loads = {}
+    for i = 1, 120 do
+      loads[i] = { bytes = 1e10 + i * 1e7 }
+    end
+    local brokers = start_brokers(12, 3, loads, {})
+    local policies = { rebalance = veena.shipped("rebalance", { replace_dead_after_s = 300 }) }
+    brokers:set("b1", { down = true })
+    brokers:run(policies, 280)
+    brokers:with{ members = { { id = "new", stats = { bytes = 0, capacity = 1e13 } } } }
+    brokers:run(policies, 540)
+    for _, a in ipairs(brokers.cluster:assignments("t")) do
+      local working = 0
+      for _, replica in ipairs(a.replicas) do
+        working = working + (replica.in_sync and 1 or 0)
+      end
+      assert(working >= 3, "t/" .. a.partition .. " is not repaired")
+    end
+  end)
+
+  it("fill the other new brokers while a long repair is copied to one", function()
+    local loads = {}
+    for i = 1, 60 do
+      loads[i] = { bytes = i == 1 and 1e12 or 1e8, rate = 1000 }
+    end
+    local brokers = start_brokers(5, 2, loads, {})
+    local policies = { rebalance = veena.shipped("rebalance", { metric = "rate", replace_dead_after_s = 300,
+      max_bytes = math.tointeger(1e12 + 8e8) }) }
+    brokers:set("b1", { down = true })
+    brokers:run(policies, 300)
+    local joining = { "n1", "n2", "n3" }
+    for _, id in ipairs(joining) do
+      brokers:with{ members = { { id = id, stats = { bytes = 0, capacity = 1e13 } } } }
+    end
+    brokers:run(policies, 1800)
+    local repairs = brokers.cluster:copying()
+    assert.equal(1, #repairs)
+    local filled = 0
+    for _, id in ipairs(joining) do
+      filled = filled + (brokers.cluster:counts(id).replicas >= 15 and 1 or 0)
+    end
+    assert.equal(2, filled)
+  end)
+
+  it("spread their topics in one round although a rate is balanced and copies are slow", function()
+    local description = { members = {}, topics = {}, assignments = {} }
+    for i = 1, 4 do
+      description.members[i] = { id = "b" .. i, stats = { bytes = 0, capacity = 1e13 } }
+      description.topics[i] = { name = "t" .. i, partitions = 48 }
+      for number = 0, 47 do
+        table.insert(description.assignments,
+          { topic = "t" .. i, partition = number, leader = "b" .. i, stats = { bytes = 1e10, rate = 1000 } })
+      end
+    end
+    local brokers = veena.brokers(veena.cluster(description))
+    local policies = { layout = veena.shipped("layout", { leader_metric = "rate" }) }
+    assert.is_true(#brokers:run(policies, 2 * HOUR_S).moves > 100)
+    assert.same({}, brokers:run(policies, HOUR_S).moves)
+  end)
+
+  it("come to rest although their averages are too rough for the tolerance", function()
+    local rebalance = veena.policy{ params = { metric = "cpu" }, source = [[--!veena 2
+      local policy = require "shipped.rebalance"
+      policy.check = { metrics = { "cpu" } }
+      return policy]] }
+    local policies = { rebalance = rebalance, placement = veena.shipped("placement") }
+    for _, seed in ipairs{ 100, 200 } do
+      assert.same({}, require("veena.spec.load_trial").run(policies, seed, {}, { rest = true }))
+    end
+  end)
+end)
+
+describe("a new Raft leader", function()
+  it("finishes evening the counts", function()
+    local workers = start{}
+    workers:with{ members = { { id = "w5", kind = "worker" } } }
+    assert(#workers:run(BY_CPU, 10).moves < 9)
+    workers:after{ leader = "n2" }
+    workers:run(BY_CPU, 120)
+    assert(workers.cluster:holders("jobs").w5 >= 9)
+  end)
+end)
+
+describe("a goal whose preference keeps changing", function()
+  it("gets only the moves of its rounds", function()
+    local layout = veena.policy{ source = [[--!veena 2
+      return require("shipped.layout").with{ name = "restless", cost = function(plan, p, m)
+        return m.id == "w" .. (math.floor(plan.now) // 60 + p.partition) % 4 + 1 and 0 or 1
+      end }]] }
+    local t = veena.timeline({ layout = layout }, veena.cluster(describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }))
+    local early = #t:advance(2 * HOUR_S).report.moves
+    local late = #t:advance(HOUR_S).report.moves - early
+    assert(early > 0 and early <= 7 * 12 and late <= 12, early .. " " .. late)
+  end)
+end)
+
+describe("the parameter average_s", function()
+  it("sets how fast an average follows a change", function()
+    for _, average_s in ipairs{ 100, 600 } do
+      local policies = { rebalance = veena.shipped("rebalance", { average_s = average_s }) }
+      local workers = veena.brokers(veena.cluster(describe_group{ 1, 1, 1, 1 }), { report_s = 10 })
+      workers:run(policies, 900)
+      workers:set_load("jobs", 0, { cpu = 2 })
+      workers:run(policies, average_s)
+      assert.near(2 - math.exp(-1), workers.cluster:assignment("jobs", 0).smoothed.cpu, 0.05)
+    end
+  end)
+end)
+
+describe("a preview under a cooldown", function()
+  it("lists the moves that it holds, and has not converged", function()
+    local description = describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }
+    description.now = 2e9
+    for _, a in ipairs(description.assignments) do
+      a.owner_id = "w1"
+      a.moved_at = description.now
+    end
+    local policies = { rebalance = veena.shipped("rebalance", { cooldown_s = HOUR_S }) }
+    local report = veena.simulate(policies, veena.cluster(description))
+    -- Each empty worker gets its first shard despite the cooldown.
+    assert.same({ false, 3, 3 }, { report.converged, #report.moves, #report.held.moves })
+  end)
+end)

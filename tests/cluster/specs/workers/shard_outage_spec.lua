@@ -1,0 +1,98 @@
+-- Where shards go after their workers have lost their leases.
+
+local Fleet = require "cluster.fleet"
+
+local JOBS = { "jobs" }
+local SHORT_LEASES = {
+	settings = { failover_after_s = 4 }, topics = { { name = "jobs", stateless = true, partitions = 24 } },
+}
+local WEIGHTS = { settings = { failover_after_s = 4, weight_tag = "size" }, topics = SHORT_LEASES.topics }
+
+local function add(fleet, number) return fleet:add_worker(JOBS, nil, { name = "w" .. number }) end
+
+local function start_six(fleet)
+	local workers = {}
+	for i = 1, 6 do workers[i] = add(fleet, i) end
+	fleet:wait("even", 24)
+	return workers
+end
+
+local function count_shards(workers)
+	local total = 0
+	for _, worker in ipairs(workers) do total = total + #worker.shards end
+	return total
+end
+
+local function add_sized(fleet, size) return fleet:add_worker(JOBS, { size = size }, { name = "w" .. size }) end
+
+local function await_shares(fleet, small, large)
+	fleet:wait("they have their shares", function() return #small.shards == 3 and #large.shards == 21 end)
+end
+
+local function kill_all(fleet, workers)
+	for _, worker in ipairs(workers) do worker:kill() end
+	fleet:wait("all have expired", function()
+		for _, route in ipairs(fleet.node:get("/v1/topics/jobs/routes", 200).json.routes) do
+			if route.leader ~= "" then return false end
+		end
+		return true
+	end)
+end
+
+describe("after an outage", function()
+	Fleet.case("the first worker to return gets at most twice its share", SHORT_LEASES, function(fleet)
+		kill_all(fleet, start_six(fleet))
+		local back = { add(fleet, 1) }
+		fleet:wait("it has shards", function() return back[1].shards[1] end)
+		assert.equal(8, #back[1].shards)
+		for i = 2, 6 do back[i] = add(fleet, i) end
+		fleet:wait("every shard runs", function()
+			for _, worker in ipairs(back) do assert.is_true(#worker.shards <= 8) end
+			return count_shards(back) == 24
+		end)
+	end)
+
+	Fleet.case("a small worker that returns first gets at most twice its own share", WEIGHTS, function(fleet)
+		local small, large = add_sized(fleet, "1"), add_sized(fleet, "7")
+		await_shares(fleet, small, large)
+		kill_all(fleet, { small, large })
+		small = add_sized(fleet, "1")
+		fleet:wait("it has shards", function() return small.shards[1] end)
+		assert.equal(6, #small.shards)
+	end)
+
+	Fleet.case("a small survivor that was restarted lately takes over all shards at once", WEIGHTS, function(fleet)
+		local small, large = add_sized(fleet, "1"), add_sized(fleet, "7")
+		await_shares(fleet, small, large)
+		fleet:retire(small)
+		small = add_sized(fleet, "1")
+		await_shares(fleet, small, large)
+		large:kill()
+		fleet:wait("it gets more", function() return #small.shards > 3 end)
+		assert.equal(24, #small.shards)
+	end)
+
+	Fleet.case("the survivor of a lasting loss gets every shard", SHORT_LEASES, function(fleet)
+		local workers = start_six(fleet)
+		for i = 2, 6 do workers[i]:kill() end
+		fleet:wait("even", 24, { workers[1] })
+	end)
+
+	Fleet.case("a shard names the worker that failed, until it moves again", SHORT_LEASES, function(fleet)
+		local lost, kept = add(fleet, 1), add(fleet, 2)
+		fleet:wait("even", 24)
+		local moved, stayed = lost.shards[1].partition, kept.shards[1].partition
+		local function cause(partition)
+			return fleet.node:get("/v1/why/topics/jobs/partitions/" .. partition, 200).json.partitions[1].last_change.message
+		end
+		lost:kill()
+		fleet:wait("even", 24, { kept })
+		fleet.sh:ok("veena why jobs/" .. moved, "moved because its worker " .. lost.id .. " failed")
+		assert.not_matches("failed", cause(stayed))
+
+		kept:kill()
+		kept:request("delete", "", nil, 204)
+		fleet:wait("even", 24, { add(fleet, 3) })
+		assert.not_matches("failed", cause(moved))
+	end)
+end)

@@ -44,9 +44,11 @@ function clients.start(name, command, grants)
 	-- Only Debian's interpreter has redis-py, but it is too old for the veena package.
 	local python = os.getenv("PYTHON")
 	if command:match("^keys%.py") then python = "/usr/bin/python3" end
+	-- redis-py reads all of the system's CA certificates for each connection, which takes a tenth of a second of CPU.
+	-- On a busy machine that would make up most of a pause, so SSL_CERT_FILE leaves it only the cluster's CA.
 	operator.run([[name=%s contrib=/usr/share/veena/contrib
 		printf '%%s\n' VEENA_URL=$VEENA_URL VEENA_CACERT=$VEENA_CACERT VEENA_TOKEN_FILE=$PWD/$name.token "COMMAND='%s'" \
-			PYTHON=%s PYTHONPATH=$contrib/python:$contrib/workers/cache >$name.env
+			SSL_CERT_FILE=$VEENA_CACERT PYTHON=%s PYTHONPATH=$contrib/python:$contrib/workers/cache >$name.env
 		scp $name.env c1:/etc/veena/
 		ssh c1 "dpkg -i $PWD/veena.deb && systemctl start client@$name"]], name, command, python)
 end

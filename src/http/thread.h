@@ -92,7 +92,7 @@ struct http_thread {
 	uint64_t timer_ms;             /* when it fires; never later than the next deadline */
 	struct http_conn *connections; /* all */
 	struct http_list deadlines[HTTP_DEADLINE_END];
-	struct http_conn *resume;          /* stopped at a bound with requests still in hand */
+	struct http_conn *resume;          /* paused at a limit, with requests still to process */
 	LIST_HEAD(, http_conn) handshakes; /* those whose TLS ClientHello waits, the newest first */
 	struct http_conn *dead;            /* closed, freed at the end of the turn */
 	struct http_watch_room watch;

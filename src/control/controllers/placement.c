@@ -161,8 +161,8 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, struct view
 	if (scope && !sweep_failed_shards(p, &record, &q, partitions, scope, now_ms))
 		return false;
 	const struct view_outage outage =
-	    scope && q.count > 0 ? view_find_outage(&lv->view, scope) : (struct view_outage){ 0 };
-	if (outage.limit > 0) {
+	    scope && q.count > 0 ? view_find_outage(&lv->view, scope, &lv->arena) : (struct view_outage){ 0 };
+	if (outage.has_limits) {
 		/* If the topic may have shards left, the turn ends here, and the next sweep lists them. */
 		bool go_on = true;
 		if (place_within_limit(p, &record, q, scope, &outage, now_ms, &go_on))

@@ -1,16 +1,18 @@
 #include "control/view/view_outage.h"
 
+#include <math.h>
+#include <stdlib.h>
 #include <sys/param.h>
 
 #include "fsm/fleet.h"
-#include "fsm/topics/topics.h"
+#include "fsm/members/tags.h"
 #include "fsm/workers/names.h"
-#include "fsm/workers/returns.h"
 #include "fsm/workers/workers.h"
 
 #define AFTER_EXPIRY_MS 3000
 /* A request that was sent just before the outage ended may first have to time out, and the worker then pauses. */
 #define AFTER_ARRIVAL_MS 5000
+#define ROUNDING_ERROR 1e-6
 
 static bool serves_scope(const struct cluster_view *v, struct str topics)
 {
@@ -36,15 +38,6 @@ static bool is_awaited(const struct cluster_view *v, const struct fsm_worker_nam
 	return v->steady_ms < first_arrival_ms + AFTER_ARRIVAL_MS;
 }
 
-static size_t count_awaited(const struct cluster_view *v)
-{
-	struct fsm_worker_name name;
-	size_t count = 0;
-	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
-		count += is_awaited(v, &name);
-	return count;
-}
-
 static bool has_share(const struct view_scope *s, size_t row, uint32_t most_failures)
 {
 	const struct fsm_member *m = &s->rows[row];
@@ -53,56 +46,75 @@ static bool has_share(const struct view_scope *s, size_t row, uint32_t most_fail
 	       m->observed.failures <= most_failures;
 }
 
-static void count_usual_in_topic(const struct cluster_view *v, struct view_scope *s, struct str name)
+/* The workers that share the shards. As in the engine, one without a valid weight has the mean of the others. */
+struct sharers {
+	size_t count, weighted;
+	double weight_sum;
+};
+
+/* Returns a negative number if the tags have no valid weight. */
+static double read_weight(const struct cluster_view *v, struct str tags, struct arena *arena)
 {
-	struct fsm_topic t;
-	if (fsm_get_topic(v->txn, name, &t) != 0)
-		return;
-	for (uint32_t partition = 0; partition < t.partition_count; partition++) {
-		const struct str id = fsm_find_former_owner(v->txn, name, partition, v->steady_ms);
-		const struct fsm_member *m = fsm_members_find(&s->workers, id);
-		/* Shards also remember a survivor that was restarted lately, but it must not hold up a failover. */
-		if (m && s->standing[m - s->rows].is_suspect)
-			s->standing[m - s->rows].usual++;
+	const struct str name = str_of(v->fleet.values[FSM_FLEET_WEIGHT_TAG]);
+	const struct str value = name.len > 0 ? fsm_find_tag(tags, name, arena) : STR_LIT("");
+	char *end;
+	if (value.len == 0)
+		return -1;
+	const double weight = strtod(arena_strndup(arena, value.p, value.len), &end);
+	return *end == '\0' && isfinite(weight) ? weight : -1;
+}
+
+static void add_sharer(struct sharers *all, double weight)
+{
+	all->count++;
+	if (weight >= 0) {
+		all->weighted++;
+		all->weight_sum += weight;
 	}
 }
 
-/* Returns false if no tag is set for weights. */
-static bool count_usual_shares(const struct cluster_view *v, struct view_scope *s)
+static uint32_t find_limit(const struct sharers *all, double weight, uint64_t shards)
 {
-	struct fsm_fleet fleet;
-	if (fsm_get_stored_fleet(v->txn, &fleet) != 0 || !fleet.is_stored[FSM_FLEET_WEIGHT_TAG] ||
-	    fsm_fleet_is_default(&fleet, FSM_FLEET_WEIGHT_TAG))
-		return false;
-	for (size_t i = 0; !s->has_usual && i < s->topics.count; i++)
-		count_usual_in_topic(v, s, s->topics.items[i]);
-	s->has_usual = true;
-	return true;
+	if (weight < 0 || !(all->weight_sum > 0))
+		return (uint32_t)MAX(1, 2 * shards / all->count);
+	if (weight == 0)
+		return 0;
+	const double share = (double)shards * (weight / all->weight_sum) * (double)all->weighted / (double)all->count;
+	return (uint32_t)MAX(1, MIN(2 * share + ROUNDING_ERROR, (double)shards));
 }
 
-struct view_outage view_find_outage(const struct cluster_view *v, struct view_scope *s)
+struct view_outage view_find_outage(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
 {
-	const size_t awaited = count_awaited(v);
+	struct sharers all = { 0 };
+	struct fsm_worker_name name;
 	uint32_t fewest_failures = UINT32_MAX;
-	size_t present = 0, delayed = 0;
+	size_t delayed = 0, late = 0;
+
 	for (size_t i = 0; i < s->workers.count; i++)
 		if (has_share(s, i, UINT32_MAX))
 			fewest_failures = MIN(fewest_failures, s->rows[i].observed.failures);
 	if (fewest_failures == UINT32_MAX)
 		return (struct view_outage){ 0 };
+	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
+		if (is_awaited(v, &name))
+			add_sharer(&all, read_weight(v, name.tags, arena));
+	const size_t awaited = all.count;
 	struct view_outage outage = { .failures = fewest_failures + 1, .awaits_workers = awaited > 0 };
 	for (size_t i = 0; i < s->workers.count; i++) {
 		/* A late worker has probably been cut off with those that are awaited. */
 		if (!has_share(s, i, outage.failures) || (s->standing[i].is_late && awaited == 0))
 			continue;
-		present++;
+		add_sharer(&all, read_weight(v, s->rows[i].tags, arena));
 		delayed += s->standing[i].is_suspect;
+		late += s->standing[i].is_late;
 	}
-	if (awaited + delayed == 0)
+	/* The crash of one worker is not an outage, and its shards must not wait, however large it was. */
+	if (delayed == 0 && awaited + late <= 1)
 		return outage;
-	outage.limit = (uint32_t)MAX(1, 2 * s->shards / (present + awaited));
-	if (!count_usual_shares(v, s) && outage.limit >= s->shards)
-		outage.limit = 0;
+	for (size_t i = 0; i < s->workers.count; i++) {
+		s->standing[i].limit = find_limit(&all, read_weight(v, s->rows[i].tags, arena), s->shards);
+		outage.has_limits |= s->standing[i].limit < s->shards;
+	}
 	return outage;
 }
 
@@ -113,7 +125,7 @@ size_t view_avoid_full_workers(struct view_scope *s, enum view_avoid level, cons
 	for (size_t i = 0; i < s->workers.count; i++) {
 		struct fsm_member *m = &s->rows[i];
 		const uint32_t held = s->counts[i].owned + s->counts[i].coming + s->standing[i].placed;
-		const uint32_t limit = s->standing[i].usual > 0 ? 2 * s->standing[i].usual : outage->limit;
+		const uint32_t limit = s->standing[i].limit;
 		if (!s->standing[i].receives)
 			continue;
 		m->placeable = m->placeable && has_share(s, i, outage->failures) && held < limit;

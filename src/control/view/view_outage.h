@@ -2,8 +2,7 @@
  *
  * Such workers come back within moments of each other, and most are delayed because they have expired. Without a limit,
  * the first or the only undelayed one would start nearly every shard. So no worker gets more than twice its share among
- * those that are present or awaited. The weights of absent workers are unknown, so under `weight_tag` the share of a
- * worker that has returned under its name is what it had before.
+ * those that are present or awaited. Under `weight_tag`, a share is in proportion to the weight.
  */
 #ifndef CONTROL_VIEW_VIEW_OUTAGE_H
 #define CONTROL_VIEW_VIEW_OUTAGE_H
@@ -11,13 +10,13 @@
 #include "control/view/view_scope.h"
 
 struct view_outage {
-	uint32_t limit;      /* shards of the scope per worker; 0 if there is no limit */
+	bool has_limits;     /* They are in the scope's `standing`. */
 	uint32_t failures;   /* A worker that has expired more often is in a crash loop, and has no share. */
 	bool awaits_workers; /* Some have yet to return, and the shards beyond the limit wait for them. */
 };
 
 /* Takes a view that has entered the scope. */
-struct view_outage view_find_outage(const struct cluster_view *v, struct view_scope *s);
+struct view_outage view_find_outage(const struct cluster_view *v, struct view_scope *s, struct arena *arena);
 /* Like view_avoid_workers, but it also avoids the workers that are at the limit. Returns how many shards the others
  * can take. */
 size_t view_avoid_full_workers(struct view_scope *s, enum view_avoid level, const struct view_outage *outage);

@@ -23,7 +23,7 @@ struct view_worker {
 	bool is_late;     /* It has missed a heartbeat, so it may be dead. */
 	bool has_verdict; /* of the liveness policy, for shards that have failed on it */
 	uint32_t placed;  /* Set by placement: the shards that it has proposed for the worker in this turn. */
-	uint32_t usual;   /* Set by placement under `weight_tag`: the shards that a suspect had before it left. */
+	uint32_t limit;   /* Set by placement during an outage: the shards that it may have. */
 	bool is_barred;   /* Set by the rebalance: the layout permits no shard on it. */
 };
 
@@ -42,7 +42,6 @@ struct view_scope {
 	uint64_t resting_shards; /* They are blamed and have no owner, and must not keep a worker unready. */
 	struct view_scope *next;
 	struct view_worker *standing; /* by row */
-	bool has_usual;               /* `usual` has been counted */
 	bool most_fail; /* The cause is then likely shared, and the few others must not get every shard. */
 };
 

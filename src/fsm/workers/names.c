@@ -25,6 +25,7 @@ static const struct field name_fields[] = {
 	FIELD(STR, fsm_worker_name, labels, "labels", FIELD_OMITEMPTY),
 	FIELD(BOOL, fsm_worker_name, cordoned, "cordoned", 0),
 	FIELD_SUB(RECORD, fsm_worker_name, maintenance, "maintenance", 0, maintenance),
+	FIELD(STR, fsm_worker_name, tags, "tags", FIELD_OMITEMPTY | FIELD_ADDED),
 };
 static const struct record_type name_type = RECORD_TYPE("worker name", fsm_worker_name, name_fields);
 
@@ -95,7 +96,7 @@ static int load_name(struct apply *a, struct str key, struct fsm_worker_name *ou
 	struct str row;
 	struct err e;
 	const int rc = fsm_get_copy(a, STORE_X_STATE, key, &row);
-	return rc ? rc : record_read_mp(&name_type, row.p, row.len, a->arena, out, &e);
+	return rc ? rc : record_read_mp_extensible(&name_type, row.p, row.len, a->arena, out, &e);
 }
 
 /* ---- A name returns ---- */
@@ -180,6 +181,7 @@ static int remember(struct apply *a, struct str key, struct str id, const struct
 	name.expired_ms = steady_time_of(a);
 	name.heard_index = x->broker.lease.from;
 	name.has_returned = false;
+	name.tags = format_of(a) < FSM_FORMAT_9 || str_is(x->tags, "{}") ? STR_LIT("") : x->tags;
 	name.labels = str_is(x->labels, "{}") ? STR_LIT("") : x->labels;
 	name.cordoned = x->cordoned;
 	name.maintenance = x->maintenance;

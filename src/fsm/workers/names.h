@@ -21,6 +21,7 @@ struct fsm_worker_name {
 	uint64_t expired_ms;    /* steady time */
 	raft_index heard_index; /* its last heartbeat */
 	bool has_returned;      /* Another worker of this name has registered since then. */
+	struct str tags; /* They give its weight while it is awaited. Empty if it had none, or before format 9. */
 
 	uint32_t expiries;       /* Namesakes that expire together count once. */
 	uint32_t failures;       /* The expiries that lengthen the delay, */

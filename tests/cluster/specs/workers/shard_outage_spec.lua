@@ -61,6 +61,35 @@ describe("after an outage", function()
 		assert.equal(6, #small.shards)
 	end)
 
+	Fleet.case("a small worker under a new name gets at most twice its own share", WEIGHTS, function(fleet)
+		local small, large = add_sized(fleet, "1"), add_sized(fleet, "7")
+		await_shares(fleet, small, large)
+		kill_all(fleet, { small, large })
+		local new = fleet:add_worker(JOBS, { size = "1" }, { name = "new" })
+		fleet:wait("it has shards", function() return new.shards[1] end)
+		assert.equal(5, #new.shards) -- Both old names are awaited, so its share is a ninth.
+	end)
+
+	Fleet.case("a small worker that stayed up gets at most twice its own share at first", WEIGHTS, function(fleet)
+		local small, medium, large = add_sized(fleet, "1"), add_sized(fleet, "3"), add_sized(fleet, "4")
+		fleet:wait("they have their shares", function() return #medium.shards == 9 and #large.shards == 12 end)
+		medium:kill()
+		large:kill()
+		fleet:wait("it gets more", function() return #small.shards > 3 end)
+		assert.equal(6, #small.shards)
+		fleet:wait("even", 24, { small })
+	end)
+
+	Fleet.case("a large worker that stayed up is not at its limit yet", WEIGHTS, function(fleet)
+		local large, small = add_sized(fleet, "9"), {}
+		for i = 1, 3 do small[i] = fleet:add_worker(JOBS, { size = "1" }, { name = "small" .. i }) end
+		fleet:wait("they have their shares", function() return #large.shards == 18 and count_shards(small) == 6 end)
+		small[1]:kill()
+		small[2]:kill()
+		fleet:wait("every shard runs", function() return count_shards{ large, small[3] } == 24 end)
+		assert.is_true(#small[3].shards <= 4)
+	end)
+
 	Fleet.case("a small survivor that was restarted lately takes over all shards at once", WEIGHTS, function(fleet)
 		local small, large = add_sized(fleet, "1"), add_sized(fleet, "7")
 		await_shares(fleet, small, large)

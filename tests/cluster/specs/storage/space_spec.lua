@@ -53,7 +53,10 @@ describe("clients that hardly read", function()
 				return proc.now_ms() > until_ms
 			end)
 			assert.is_true(oldest < 4, "a reader kept its pages for " .. oldest .. " s") -- who kept them would for 5
-			local after = metric(node, "veena_metastore_fsm_bytes")
+			-- A thread that still holds the slow clients' responses refuses other requests.
+			local after = harness.eventually(30000, "the metrics", function()
+				return metric(node, "veena_metastore_fsm_bytes")
+			end)
 			assert.is_true(after < 2 * before, ("%d bytes grew to %d"):format(before, after))
 			harness.eventually(30000, "they are cut off", function()
 				local open, timed_out = metric(node, "veena_http_connections"), metric(node, "veena_http_timeouts_total")

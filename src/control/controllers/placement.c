@@ -160,15 +160,14 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, struct view
 	};
 	if (scope && !sweep_failed_shards(p, &record, &q, partitions, scope, now_ms))
 		return false;
-	const struct view_outage outage =
-	    scope && q.count > 0 ? view_find_outage(&lv->view, scope, &lv->arena) : (struct view_outage){ 0 };
-	if (outage.has_limits) {
+	const struct view_outage *outage = scope && q.count > 0 ? view_find_outage(&lv->view, scope, &lv->arena) : NULL;
+	if (outage && outage->limits) {
 		/* If the topic may have shards left, the turn ends here, and the next sweep lists them. */
 		bool go_on = true;
-		if (place_within_limit(p, &record, q, scope, &outage, now_ms, &go_on))
+		if (place_within_limit(p, &record, q, scope, outage, now_ms, &go_on))
 			return go_on && q.count == 1;
-		p->awaits_workers |= outage.awaits_workers;
-		if (outage.awaits_workers)
+		p->awaits_workers |= outage->awaits_workers;
+		if (outage->awaits_workers)
 			return true;
 	}
 	for (size_t at = 0; at < q.count; at += SWEEP_PARTITIONS) {

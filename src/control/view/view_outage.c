@@ -2,11 +2,14 @@
 
 #include <math.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/param.h>
 
 #include "fsm/fleet.h"
 #include "fsm/members/tags.h"
+#include "fsm/topics/topics.h"
 #include "fsm/workers/names.h"
+#include "fsm/workers/served.h"
 #include "fsm/workers/workers.h"
 
 #define AFTER_EXPIRY_MS 3000
@@ -24,12 +27,33 @@ static bool serves_scope(const struct cluster_view *v, struct str topics)
 	return false;
 }
 
+/* ---- the workers that share the shards ---- */
+
+struct sharer {
+	struct str topics;
+	double weight; /* negative if its tags have no valid one */
+	size_t count;  /* Absent namesakes are one sharer. */
+	size_t row;    /* in the scope; ABSENT if it is awaited */
+	double share;
+};
+#define ABSENT SIZE_MAX
+
+static double read_weight(const struct cluster_view *v, struct str tags, struct arena *arena)
+{
+	const struct str name = str_of(v->fleet.values[FSM_FLEET_WEIGHT_TAG]);
+	const struct str value = name.len > 0 ? fsm_find_tag(tags, name, arena) : STR_LIT("");
+	char *end;
+	if (value.len == 0)
+		return -1;
+	const char *text = arena_strndup(arena, value.p, value.len);
+	const double weight = strtod(text, &end);
+	return end > text && end[strspn(end, " ")] == '\0' && isfinite(weight) ? weight : -1;
+}
+
 /* A worker is awaited just after it has expired, and again just after the first other one has arrived. */
 static bool is_awaited(const struct cluster_view *v, const struct fsm_worker_name *name)
 {
 	uint64_t first_arrival_ms = UINT64_MAX;
-	if (name->has_returned || !serves_scope(v, name->topics))
-		return false;
 	FSM_EACH_MEMBER (m, v->members)
 		if (m->worker.since_ms >= name->expired_ms)
 			first_arrival_ms = MIN(first_arrival_ms, m->worker.since_ms);
@@ -38,83 +62,147 @@ static bool is_awaited(const struct cluster_view *v, const struct fsm_worker_nam
 	return v->steady_ms < first_arrival_ms + AFTER_ARRIVAL_MS;
 }
 
-static bool has_share(const struct view_scope *s, size_t row, uint32_t most_failures)
+/* Returns how many of the workers that expired together under this name have yet to return. */
+static size_t count_absent(const struct cluster_view *v, const struct fsm_worker_name *name)
 {
-	const struct fsm_member *m = &s->rows[row];
+	const size_t expired = (size_t)name->namesakes + 1;
+	size_t returned = 0;
+	if (!name->has_returned)
+		return expired;
+	FSM_EACH_MEMBER (m, v->members)
+		returned += m->registration > name->heard_index &&
+		            str_eq(fsm_worker_name_of(m->id), fsm_worker_name_of(name->login.member));
+	return expired - MIN(MAX(1, returned), expired);
+}
+
+/* Only the last outage counts. Otherwise each replacement of a crashed pod would be the first arrival for the names of
+ * earlier losses, and its shards would wait for those. Returns how many workers are awaited. */
+static size_t list_awaited(const struct cluster_view *v, struct buf *sharers, struct arena *arena)
+{
+	struct fsm_worker_name name;
+	uint64_t last_expiry_ms = 0;
+	size_t awaited = 0;
+	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
+		if (serves_scope(v, name.topics))
+			last_expiry_ms = MAX(last_expiry_ms, name.expired_ms);
+	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;) {
+		const bool is_recent = name.expired_ms + FSM_SAME_OUTAGE_MS > last_expiry_ms;
+		if (!is_recent || !serves_scope(v, name.topics) || !is_awaited(v, &name))
+			continue;
+		const struct sharer sharer = { name.topics, read_weight(v, name.tags, arena), count_absent(v, &name),
+			                       ABSENT, 0 };
+		buf_put(sharers, &sharer, sizeof(sharer));
+		awaited += sharer.count;
+	}
+	return awaited;
+}
+
+static bool is_sound(const struct view_scope *s, size_t row)
+{
 	const struct view_worker *w = &s->standing[row];
-	return w->receives && !w->is_failing && !w->has_verdict && m->worker.readiness != FSM_WORKER_FAILING &&
-	       m->observed.failures <= most_failures;
+	return w->receives && !w->is_failing && !w->has_verdict && s->rows[row].worker.readiness != FSM_WORKER_FAILING;
 }
 
-/* The workers that share the shards. As in the engine, one without a valid weight has the mean of the others. */
-struct sharers {
-	size_t count, weighted;
-	double weight_sum;
-};
-
-/* Returns a negative number if the tags have no valid weight. */
-static double read_weight(const struct cluster_view *v, struct str tags, struct arena *arena)
+/* A worker that has expired twice more than another is in a crash loop or behind a link that flaps. It has no share,
+ * because it would take those shards down again. */
+static void list_present(const struct cluster_view *v, const struct view_scope *s, bool awaits_workers,
+                         struct buf *sharers, struct arena *arena)
 {
-	const struct str name = str_of(v->fleet.values[FSM_FLEET_WEIGHT_TAG]);
-	const struct str value = name.len > 0 ? fsm_find_tag(tags, name, arena) : STR_LIT("");
-	char *end;
-	if (value.len == 0)
-		return -1;
-	const double weight = strtod(arena_strndup(arena, value.p, value.len), &end);
-	return *end == '\0' && isfinite(weight) ? weight : -1;
-}
-
-static void add_sharer(struct sharers *all, double weight)
-{
-	all->count++;
-	if (weight >= 0) {
-		all->weighted++;
-		all->weight_sum += weight;
+	uint32_t fewest_failures = UINT32_MAX;
+	for (size_t i = 0; i < s->workers.count; i++)
+		if (is_sound(s, i))
+			fewest_failures = MIN(fewest_failures, s->rows[i].observed.failures);
+	for (size_t i = 0; i < s->workers.count; i++) {
+		const struct fsm_member *m = &s->rows[i];
+		/* A late worker has probably been cut off with those that are awaited. */
+		const bool is_expected = !s->standing[i].is_late || awaits_workers;
+		if (!is_sound(s, i) || m->observed.failures > fewest_failures + 1 || !is_expected)
+			continue;
+		const struct sharer sharer = { m->topics, read_weight(v, m->tags, arena), 1, i, 0 };
+		buf_put(sharers, &sharer, sizeof(sharer));
 	}
 }
 
-static uint32_t find_limit(const struct sharers *all, double weight, uint64_t shards)
+/* ---- their limits ---- */
+
+/* As in the engine, a worker without a valid weight has the mean of the others. If all have 0, they are equal. */
+static void complete_weights(struct sharer *sharers, size_t count)
 {
-	if (weight < 0 || !(all->weight_sum > 0))
-		return (uint32_t)MAX(1, 2 * shards / all->count);
-	if (weight == 0)
-		return 0;
-	const double share = (double)shards * (weight / all->weight_sum) * (double)all->weighted / (double)all->count;
-	return (uint32_t)MAX(1, MIN(2 * share + ROUNDING_ERROR, (double)shards));
+	double sum = 0, weighted = 0;
+	for (const struct sharer *w = sharers; w < sharers + count; w++) {
+		if (w->weight >= 0) {
+			sum += w->weight * (double)w->count;
+			weighted += (double)w->count;
+		}
+	}
+	for (struct sharer *w = sharers; w < sharers + count; w++) {
+		if (!(sum > 0))
+			w->weight = 1;
+		else if (w->weight < 0)
+			w->weight = sum / weighted;
+	}
 }
 
-struct view_outage view_find_outage(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
+/* Divides the shards among the workers that serve `topic`, or among all if it is empty. */
+static void share_out(struct sharer *sharers, size_t count, struct str topic, uint64_t shards)
 {
-	struct sharers all = { 0 };
-	struct fsm_worker_name name;
-	uint32_t fewest_failures = UINT32_MAX;
-	size_t delayed = 0, late = 0;
+	double total = 0;
+	for (const struct sharer *w = sharers; w < sharers + count; w++)
+		if (topic.len == 0 || fsm_topics_match(w->topics, topic))
+			total += w->weight * (double)w->count;
+	for (struct sharer *w = sharers; total > 0 && w < sharers + count; w++)
+		if (topic.len == 0 || fsm_topics_match(w->topics, topic))
+			w->share += (double)shards * (w->weight / total);
+}
 
-	for (size_t i = 0; i < s->workers.count; i++)
-		if (has_share(s, i, UINT32_MAX))
-			fewest_failures = MIN(fewest_failures, s->rows[i].observed.failures);
-	if (fewest_failures == UINT32_MAX)
-		return (struct view_outage){ 0 };
-	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
-		if (is_awaited(v, &name))
-			add_sharer(&all, read_weight(v, name.tags, arena));
-	const size_t awaited = all.count;
-	struct view_outage outage = { .failures = fewest_failures + 1, .awaits_workers = awaited > 0 };
-	for (size_t i = 0; i < s->workers.count; i++) {
-		/* A late worker has probably been cut off with those that are awaited. */
-		if (!has_share(s, i, outage.failures) || (s->standing[i].is_late && awaited == 0))
+/* Returns NULL if every sharer may have all shards. */
+static const uint32_t *find_limits(const struct cluster_view *v, const struct view_scope *s, struct sharer *sharers,
+                                   size_t count, struct arena *arena)
+{
+	uint32_t *limits = arena_zalloc(arena, s->workers.count * sizeof(*limits));
+	bool is_limited = false;
+	struct fsm_topic t;
+
+	complete_weights(sharers, count);
+	if (!s->is_mixed)
+		share_out(sharers, count, STR_LIT(""), s->shards);
+	for (size_t i = 0; s->is_mixed && i < s->topics.count; i++)
+		if (fsm_get_topic(v->txn, s->topics.items[i], &t) == 0)
+			share_out(sharers, count, t.name, t.partition_count);
+	for (const struct sharer *w = sharers; w < sharers + count; w++) {
+		if (w->row == ABSENT)
 			continue;
-		add_sharer(&all, read_weight(v, s->rows[i].tags, arena));
-		delayed += s->standing[i].is_suspect;
-		late += s->standing[i].is_late;
+		if (w->share > 0)
+			limits[w->row] = (uint32_t)MAX(1, 2 * w->share + ROUNDING_ERROR);
+		is_limited |= limits[w->row] < s->shards;
+	}
+	return is_limited ? limits : NULL;
+}
+
+const struct view_outage *view_find_outage(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
+{
+	struct buf list = { 0 };
+	size_t delayed = 0, late = 0;
+	if (s->outage)
+		return s->outage;
+
+	struct view_outage *outage = arena_zalloc(arena, sizeof(*outage));
+	const size_t awaited = list_awaited(v, &list, arena);
+	outage->awaits_workers = awaited > 0;
+	list_present(v, s, outage->awaits_workers, &list, arena);
+	struct sharer *sharers = (struct sharer *)list.data;
+	const size_t count = list.len / sizeof(*sharers);
+	for (size_t i = 0; i < count; i++) {
+		if (sharers[i].row != ABSENT) {
+			delayed += s->standing[sharers[i].row].is_suspect;
+			late += s->standing[sharers[i].row].is_late;
+		}
 	}
 	/* The crash of one worker is not an outage, and its shards must not wait, however large it was. */
-	if (delayed == 0 && awaited + late <= 1)
-		return outage;
-	for (size_t i = 0; i < s->workers.count; i++) {
-		s->standing[i].limit = find_limit(&all, read_weight(v, s->rows[i].tags, arena), s->shards);
-		outage.has_limits |= s->standing[i].limit < s->shards;
-	}
+	if (delayed > 0 || awaited + late > 1)
+		outage->limits = find_limits(v, s, sharers, count, arena);
+	buf_fini(&list);
+	s->outage = outage;
 	return outage;
 }
 
@@ -125,10 +213,10 @@ size_t view_avoid_full_workers(struct view_scope *s, enum view_avoid level, cons
 	for (size_t i = 0; i < s->workers.count; i++) {
 		struct fsm_member *m = &s->rows[i];
 		const uint32_t held = s->counts[i].owned + s->counts[i].coming + s->standing[i].placed;
-		const uint32_t limit = s->standing[i].limit;
+		const uint32_t limit = outage->limits[i];
 		if (!s->standing[i].receives)
 			continue;
-		m->placeable = m->placeable && has_share(s, i, outage->failures) && held < limit;
+		m->placeable = m->placeable && held < limit;
 		m->last_resort = false;
 		free += m->placeable ? limit - held : 0;
 	}

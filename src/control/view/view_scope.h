@@ -23,7 +23,6 @@ struct view_worker {
 	bool is_late;     /* It has missed a heartbeat, so it may be dead. */
 	bool has_verdict; /* of the liveness policy, for shards that have failed on it */
 	uint32_t placed;  /* Set by placement: the shards that it has proposed for the worker in this turn. */
-	uint32_t limit;   /* Set by placement during an outage: the shards that it may have. */
 	bool is_barred;   /* Set by the rebalance: the layout permits no shard on it. */
 };
 
@@ -41,7 +40,8 @@ struct view_scope {
 	uint64_t tenants;        /* a digest of the topics of one shard; 0 without any */
 	uint64_t resting_shards; /* They are blamed and have no owner, and must not keep a worker unready. */
 	struct view_scope *next;
-	struct view_worker *standing; /* by row */
+	struct view_worker *standing;     /* by row */
+	const struct view_outage *outage; /* NULL until view_find_outage has been called */
 	bool most_fail; /* The cause is then likely shared, and the few others must not get every shard. */
 };
 

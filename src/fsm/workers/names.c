@@ -26,6 +26,7 @@ static const struct field name_fields[] = {
 	FIELD(BOOL, fsm_worker_name, cordoned, "cordoned", 0),
 	FIELD_SUB(RECORD, fsm_worker_name, maintenance, "maintenance", 0, maintenance),
 	FIELD(STR, fsm_worker_name, tags, "tags", FIELD_OMITEMPTY | FIELD_ADDED),
+	FIELD(U32, fsm_worker_name, namesakes, "namesakes", FIELD_OMITEMPTY | FIELD_ADDED),
 };
 static const struct record_type name_type = RECORD_TYPE("worker name", fsm_worker_name, name_fields);
 
@@ -168,6 +169,14 @@ static void count_expiry(struct apply *a, struct fsm_worker_name *name, const st
 	}
 }
 
+static void note_share(struct apply *a, struct fsm_worker_name *name, const struct fsm_member_extra *x)
+{
+	const bool ran_beside = x->broker.registration <= name->heard_index;
+	const bool is_same_outage = steady_time_of(a) < name->expired_ms + FSM_SAME_OUTAGE_MS;
+	name->namesakes = ran_beside && is_same_outage ? name->namesakes + 1 : 0;
+	name->tags = str_is(x->tags, "{}") ? STR_LIT("") : x->tags;
+}
+
 static int remember(struct apply *a, struct str key, struct str id, const struct fsm_member_extra *x)
 {
 	struct fsm_worker_name name = { 0 };
@@ -177,11 +186,12 @@ static int remember(struct apply *a, struct str key, struct str id, const struct
 	if (rc)
 		return rc;
 	count_expiry(a, &name, x);
+	if (format_of(a) >= FSM_FORMAT_9)
+		note_share(a, &name, x);
 	name.topics = x->topics;
 	name.expired_ms = steady_time_of(a);
 	name.heard_index = x->broker.lease.from;
 	name.has_returned = false;
-	name.tags = format_of(a) < FSM_FORMAT_9 || str_is(x->tags, "{}") ? STR_LIT("") : x->tags;
 	name.labels = str_is(x->labels, "{}") ? STR_LIT("") : x->labels;
 	name.cordoned = x->cordoned;
 	name.maintenance = x->maintenance;

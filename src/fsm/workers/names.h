@@ -13,6 +13,7 @@
 #include "model/tokens.h"
 
 #define FSM_WORKER_NAME_MS 300000 /* for how long after its last expiry a name is remembered */
+#define FSM_SAME_OUTAGE_MS 10000  /* Workers that expire within this time were probably cut off together. */
 
 struct fsm_worker_name {
 	/* The registration that expired last. Without authentication, its login has only `member`. */
@@ -21,7 +22,10 @@ struct fsm_worker_name {
 	uint64_t expired_ms;    /* steady time */
 	raft_index heard_index; /* its last heartbeat */
 	bool has_returned;      /* Another worker of this name has registered since then. */
-	struct str tags; /* They give its weight while it is awaited. Empty if it had none, or before format 9. */
+
+	/* For its share of the shards while it is awaited. Both are empty before format 9. */
+	struct str tags;
+	uint32_t namesakes; /* the others that have expired together with it */
 
 	uint32_t expiries;       /* Namesakes that expire together count once. */
 	uint32_t failures;       /* The expiries that lengthen the delay, */

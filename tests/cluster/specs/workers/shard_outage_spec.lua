@@ -1,11 +1,14 @@
 -- Where shards go after their workers have lost their leases.
 
 local Fleet = require "cluster.fleet"
+local now_ms = require("cluster.harness").proc.now_ms
 
 local JOBS = { "jobs" }
 local SHORT_LEASES = {
 	settings = { failover_after_s = 4 }, topics = { { name = "jobs", stateless = true, partitions = 24 } },
 }
+local TWO_TOPICS = { settings = SHORT_LEASES.settings,
+	topics = { SHORT_LEASES.topics[1], { name = "large", stateless = true, partitions = 96 } } }
 local WEIGHTS = { settings = { failover_after_s = 4, weight_tag = "size" }, topics = SHORT_LEASES.topics }
 
 local function add(fleet, number) return fleet:add_worker(JOBS, nil, { name = "w" .. number }) end
@@ -50,6 +53,28 @@ describe("after an outage", function()
 			for _, worker in ipairs(back) do assert.is_true(#worker.shards <= 8) end
 			return count_shards(back) == 24
 		end)
+	end)
+
+	Fleet.case("so does the first of several workers on one host", SHORT_LEASES, function(fleet)
+		local workers = {}
+		for i = 1, 6 do workers[i] = add(fleet, 1) end
+		fleet:wait("even", 24)
+		kill_all(fleet, workers)
+		local first = add(fleet, 1)
+		fleet:wait("it has shards", function() return first.shards[1] end)
+		local second = add(fleet, 1)
+		fleet:wait("the second has shards", function() return second.shards[1] end)
+		assert.same({ 8, 8 }, { #first.shards, #second.shards })
+	end)
+
+	Fleet.case("a worker has a share only of the topics that it serves", TWO_TOPICS, function(fleet)
+		local both, other, workers = fleet:add_worker{ "jobs", "large" }, fleet:add_worker{ "large" }, {}
+		for i = 1, 5 do workers[i] = add(fleet, i) end
+		fleet:wait("the five run all jobs", function() return count_shards(workers) == 24 end)
+		for _, worker in ipairs(workers) do worker:kill() end
+		local first = add(fleet, 1)
+		fleet:wait("every shard runs", function() return count_shards{ both, other, first } == 120 end)
+		assert.is_true(#first.shards <= 8)
 	end)
 
 	Fleet.case("a small worker that returns first gets at most twice its own share", WEIGHTS, function(fleet)
@@ -105,6 +130,18 @@ describe("after an outage", function()
 		local workers = start_six(fleet)
 		for i = 2, 6 do workers[i]:kill() end
 		fleet:wait("even", 24, { workers[1] })
+	end)
+
+	Fleet.case("a later one does not wait for the workers that were lost in it #extended", SHORT_LEASES, function(fleet)
+		local workers = start_six(fleet)
+		for i = 3, 6 do workers[i]:kill() end
+		fleet:wait("even", 24, { workers[1], workers[2] })
+		local later_ms = now_ms() + 10000
+		fleet:wait("the outage is past", function() return now_ms() > later_ms end)
+		kill_all(fleet, { workers[1], workers[2] })
+		local new = add(fleet, 7)
+		fleet:wait("it has shards", function() return new.shards[1] end)
+		assert.equal(16, #new.shards) -- It shares them with the two, and not with all six.
 	end)
 
 	Fleet.case("a shard names the worker that failed, until it moves again", SHORT_LEASES, function(fleet)

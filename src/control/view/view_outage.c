@@ -32,7 +32,6 @@ static bool serves_scope(const struct cluster_view *v, struct str topics)
 struct sharer {
 	struct str topics;
 	double weight; /* negative if its tags have no valid one */
-	size_t count;  /* Absent namesakes are one sharer. */
 	size_t row;    /* in the scope; ABSENT if it is awaited */
 	double share;
 };
@@ -62,39 +61,54 @@ static bool is_awaited(const struct cluster_view *v, const struct fsm_worker_nam
 	return v->steady_ms < first_arrival_ms + AFTER_ARRIVAL_MS;
 }
 
-/* Returns how many of the workers that expired together under this name have yet to return. */
-static size_t count_absent(const struct cluster_view *v, const struct fsm_worker_name *name)
+static size_t count_returned(const struct cluster_view *v, const struct fsm_worker_name *name)
 {
-	const size_t expired = (size_t)name->namesakes + 1;
 	size_t returned = 0;
-	if (!name->has_returned)
-		return expired;
 	FSM_EACH_MEMBER (m, v->members)
-		returned += m->registration > name->heard_index &&
+		returned += m->registration > name->heard_index && m->worker.readiness != FSM_WORKER_UNKNOWN &&
 		            str_eq(fsm_worker_name_of(m->id), fsm_worker_name_of(name->login.member));
-	return expired - MIN(MAX(1, returned), expired);
+	return returned;
+}
+
+static bool has_served_scope(const struct cluster_view *v, struct str lost)
+{
+	for (struct fsm_lost_worker w; fsm_next_lost_worker(&lost, &w);)
+		if (serves_scope(v, w.topics))
+			return true;
+	return false;
+}
+
+static void list_absent(const struct cluster_view *v, const struct fsm_worker_name *name, struct buf *sharers,
+                        struct arena *arena)
+{
+	size_t returned = count_returned(v, name);
+	struct str lost = name->lost;
+	for (struct fsm_lost_worker w; fsm_next_lost_worker(&lost, &w);) {
+		if (!serves_scope(v, w.topics))
+			continue;
+		if (returned > 0) {
+			returned--;
+			continue;
+		}
+		const struct sharer sharer = { w.topics, read_weight(v, w.tags, arena), ABSENT, 0 };
+		buf_put(sharers, &sharer, sizeof(sharer));
+	}
 }
 
 /* Only the last outage counts. Otherwise each replacement of a crashed pod would be the first arrival for the names of
- * earlier losses, and its shards would wait for those. Returns how many workers are awaited. */
-static size_t list_awaited(const struct cluster_view *v, struct buf *sharers, struct arena *arena)
+ * earlier losses, and its shards would wait for those. */
+static void list_awaited(const struct cluster_view *v, uint32_t most_failures, struct buf *sharers, struct arena *arena)
 {
 	struct fsm_worker_name name;
 	uint64_t last_expiry_ms = 0;
-	size_t awaited = 0;
 	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
-		if (serves_scope(v, name.topics))
+		if (has_served_scope(v, name.lost))
 			last_expiry_ms = MAX(last_expiry_ms, name.expired_ms);
 	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;) {
 		const bool is_recent = name.expired_ms + FSM_SAME_OUTAGE_MS > last_expiry_ms;
-		if (!is_recent || !serves_scope(v, name.topics) || !is_awaited(v, &name))
-			continue;
-		const struct sharer sharer = { name.topics, read_weight(v, name.tags, arena), count_absent(v, &name),
-			                       ABSENT, 0 };
-		buf_put(sharers, &sharer, sizeof(sharer));
-		awaited += sharer.count;
+		if (is_recent && name.expiries <= most_failures && is_awaited(v, &name))
+			list_absent(v, &name, sharers, arena);
 	}
-	return awaited;
 }
 
 static bool is_sound(const struct view_scope *s, size_t row)
@@ -103,22 +117,28 @@ static bool is_sound(const struct view_scope *s, size_t row)
 	return w->receives && !w->is_failing && !w->has_verdict && s->rows[row].worker.readiness != FSM_WORKER_FAILING;
 }
 
-/* A worker that has expired twice more than another is in a crash loop or behind a link that flaps. It has no share,
- * because it would take those shards down again. */
-static void list_present(const struct cluster_view *v, const struct view_scope *s, bool awaits_workers,
-                         struct buf *sharers, struct arena *arena)
+/* A worker that has expired twice more than another is in a crash loop or behind a link that flaps. It has no share and
+ * is not awaited, because it would take those shards down again. Returns 0 if no worker is sound. */
+static uint32_t find_most_failures(const struct view_scope *s)
 {
-	uint32_t fewest_failures = UINT32_MAX;
+	uint32_t fewest = UINT32_MAX;
 	for (size_t i = 0; i < s->workers.count; i++)
 		if (is_sound(s, i))
-			fewest_failures = MIN(fewest_failures, s->rows[i].observed.failures);
+			fewest = MIN(fewest, s->rows[i].observed.failures);
+	return fewest == UINT32_MAX ? 0 : fewest + 1;
+}
+
+static void list_present(const struct cluster_view *v, const struct view_scope *s, uint32_t most_failures,
+                         struct buf *sharers, struct arena *arena)
+{
+	const bool awaits_workers = sharers->len > 0;
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
 		/* A late worker has probably been cut off with those that are awaited. */
 		const bool is_expected = !s->standing[i].is_late || awaits_workers;
-		if (!is_sound(s, i) || m->observed.failures > fewest_failures + 1 || !is_expected)
+		if (!is_sound(s, i) || m->observed.failures > most_failures || !is_expected)
 			continue;
-		const struct sharer sharer = { m->topics, read_weight(v, m->tags, arena), 1, i, 0 };
+		const struct sharer sharer = { m->topics, read_weight(v, m->tags, arena), i, 0 };
 		buf_put(sharers, &sharer, sizeof(sharer));
 	}
 }
@@ -131,8 +151,8 @@ static void complete_weights(struct sharer *sharers, size_t count)
 	double sum = 0, weighted = 0;
 	for (const struct sharer *w = sharers; w < sharers + count; w++) {
 		if (w->weight >= 0) {
-			sum += w->weight * (double)w->count;
-			weighted += (double)w->count;
+			sum += w->weight;
+			weighted++;
 		}
 	}
 	for (struct sharer *w = sharers; w < sharers + count; w++) {
@@ -149,7 +169,7 @@ static void share_out(struct sharer *sharers, size_t count, struct str topic, ui
 	double total = 0;
 	for (const struct sharer *w = sharers; w < sharers + count; w++)
 		if (topic.len == 0 || fsm_topics_match(w->topics, topic))
-			total += w->weight * (double)w->count;
+			total += w->weight;
 	for (struct sharer *w = sharers; total > 0 && w < sharers + count; w++)
 		if (topic.len == 0 || fsm_topics_match(w->topics, topic))
 			w->share += (double)shards * (w->weight / total);
@@ -187,9 +207,11 @@ const struct view_outage *view_find_outage(const struct cluster_view *v, struct 
 		return s->outage;
 
 	struct view_outage *outage = arena_zalloc(arena, sizeof(*outage));
-	const size_t awaited = list_awaited(v, &list, arena);
+	const uint32_t most_failures = find_most_failures(s);
+	list_awaited(v, most_failures, &list, arena);
+	const size_t awaited = list.len / sizeof(struct sharer);
 	outage->awaits_workers = awaited > 0;
-	list_present(v, s, outage->awaits_workers, &list, arena);
+	list_present(v, s, most_failures, &list, arena);
 	struct sharer *sharers = (struct sharer *)list.data;
 	const size_t count = list.len / sizeof(*sharers);
 	for (size_t i = 0; i < count; i++) {

@@ -5,6 +5,7 @@
 
 #include <ctype.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "fsm/members/maintenance.h"
 #include "fsm/members/members_internal.h"
@@ -12,6 +13,7 @@
 #include "fsm/workers/workers_internal.h"
 
 #define KIND STR_LIT("worker_name")
+#define LOST_BYTES_MAX 32768 /* Each expiry rewrites the list. Any further workers of one name are not awaited. */
 
 static const struct field name_fields[] = {
 	FIELD_SUB(RECORD, fsm_worker_name, login, "login", 0, broker_login),
@@ -25,8 +27,7 @@ static const struct field name_fields[] = {
 	FIELD(STR, fsm_worker_name, labels, "labels", FIELD_OMITEMPTY),
 	FIELD(BOOL, fsm_worker_name, cordoned, "cordoned", 0),
 	FIELD_SUB(RECORD, fsm_worker_name, maintenance, "maintenance", 0, maintenance),
-	FIELD(STR, fsm_worker_name, tags, "tags", FIELD_OMITEMPTY | FIELD_ADDED),
-	FIELD(U32, fsm_worker_name, namesakes, "namesakes", FIELD_OMITEMPTY | FIELD_ADDED),
+	FIELD(STR, fsm_worker_name, lost, "lost", FIELD_OMITEMPTY | FIELD_ADDED),
 };
 static const struct record_type name_type = RECORD_TYPE("worker name", fsm_worker_name, name_fields);
 
@@ -169,12 +170,36 @@ static void count_expiry(struct apply *a, struct fsm_worker_name *name, const st
 	}
 }
 
-static void note_share(struct apply *a, struct fsm_worker_name *name, const struct fsm_member_extra *x)
+/* A namesake that registered later is a successor. Otherwise two workers in a crash loop would be one endless outage.
+ */
+static bool is_same_outage(struct apply *a, const struct fsm_worker_name *name, const struct fsm_member_extra *x)
 {
-	const bool ran_beside = x->broker.registration <= name->heard_index;
-	const bool is_same_outage = steady_time_of(a) < name->expired_ms + FSM_SAME_OUTAGE_MS;
-	name->namesakes = ran_beside && is_same_outage ? name->namesakes + 1 : 0;
-	name->tags = str_is(x->tags, "{}") ? STR_LIT("") : x->tags;
+	return format_of(a) >= FSM_FORMAT_9 && x->broker.registration <= name->heard_index &&
+	       steady_time_of(a) < name->expired_ms + FSM_SAME_OUTAGE_MS;
+}
+
+/* Each worker is a line of topics and a line of tags. One that takes no shards is not worth waiting for. */
+static void add_lost(struct apply *a, struct fsm_worker_name *name, const struct fsm_member_extra *x)
+{
+	if (format_of(a) < FSM_FORMAT_9 || x->cordoned || x->maintenance.deadline_ms || name->lost.len > LOST_BYTES_MAX)
+		return;
+	name->lost = str_of(arena_printf(a->arena, STR_FMT STR_FMT "\n" STR_FMT "\n", STR_ARG(name->lost),
+	                                 STR_ARG(x->topics), STR_ARG(x->tags)));
+}
+
+static bool cut_line(struct str *text, struct str *line)
+{
+	const char *end = text->len > 0 ? memchr(text->p, '\n', text->len) : NULL;
+	if (!end)
+		return false;
+	*line = (struct str){ text->p, (size_t)(end - text->p) };
+	*text = (struct str){ end + 1, text->len - line->len - 1 };
+	return true;
+}
+
+bool fsm_next_lost_worker(struct str *lost, struct fsm_lost_worker *out)
+{
+	return cut_line(lost, &out->topics) && cut_line(lost, &out->tags);
 }
 
 static int remember(struct apply *a, struct str key, struct str id, const struct fsm_member_extra *x)
@@ -186,11 +211,13 @@ static int remember(struct apply *a, struct str key, struct str id, const struct
 	if (rc)
 		return rc;
 	count_expiry(a, &name, x);
-	if (format_of(a) >= FSM_FORMAT_9)
-		note_share(a, &name, x);
+	if (!is_same_outage(a, &name, x)) {
+		name.heard_index = x->broker.lease.from;
+		name.lost = STR_LIT("");
+	}
+	add_lost(a, &name, x);
 	name.topics = x->topics;
 	name.expired_ms = steady_time_of(a);
-	name.heard_index = x->broker.lease.from;
 	name.has_returned = false;
 	name.labels = str_is(x->labels, "{}") ? STR_LIT("") : x->labels;
 	name.cordoned = x->cordoned;

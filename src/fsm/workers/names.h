@@ -20,12 +20,11 @@ struct fsm_worker_name {
 	struct broker_login login;
 	struct str topics;
 	uint64_t expired_ms;    /* steady time */
-	raft_index heard_index; /* its last heartbeat */
+	raft_index heard_index; /* its last heartbeat, or that of the first in `lost` */
 	bool has_returned;      /* Another worker of this name has registered since then. */
 
-	/* For its share of the shards while it is awaited. Both are empty before format 9. */
-	struct str tags;
-	uint32_t namesakes; /* the others that have expired together with it */
+	/* The workers of this name that have expired in its last outage; see fsm_next_lost_worker. From format 9. */
+	struct str lost;
 
 	uint32_t expiries;       /* Namesakes that expire together count once. */
 	uint32_t failures;       /* The expiries that lengthen the delay, */
@@ -37,6 +36,12 @@ struct fsm_worker_name {
 	struct maintenance maintenance;
 };
 
+struct fsm_lost_worker {
+	struct str topics, tags;
+};
+
+/* Takes the next worker from `lost`. Returns false at its end. */
+bool fsm_next_lost_worker(struct str *lost, struct fsm_lost_worker *out);
 struct str fsm_worker_name_of(struct str id);
 /* Advances `id`, which starts zeroed, to the next registered worker of this name. ERR_NOTFOUND: the end. */
 MUST_CHECK int fsm_next_worker_named(struct store_txn *txn, struct str name, struct str *id);

@@ -35,8 +35,8 @@ end
 local function kill_all(fleet, workers)
 	for _, worker in ipairs(workers) do worker:kill() end
 	fleet:wait("all have expired", function()
-		for _, route in ipairs(fleet.node:get("/v1/topics/jobs/routes", 200).json.routes) do
-			if route.leader ~= "" then return false end
+		for _, worker in ipairs(workers) do
+			if fleet.node:get("/v1/cluster/members/" .. worker.id).status ~= 404 then return false end
 		end
 		return true
 	end)
@@ -65,6 +65,38 @@ describe("after an outage", function()
 		local second = add(fleet, 1)
 		fleet:wait("the second has shards", function() return second.shards[1] end)
 		assert.same({ 8, 8 }, { #first.shards, #second.shards })
+	end)
+
+	Fleet.case("so does the first worker of each service, if the hosts run two", TWO_TOPICS, function(fleet)
+		local workers = {}
+		for i = 1, 6 do
+			workers[i] = add(fleet, i)
+			workers[6 + i] = fleet:add_worker({ "large" }, nil, { name = "w" .. i })
+		end
+		fleet:wait("every shard runs", function() return count_shards(workers) == 120 end)
+		kill_all(fleet, workers)
+		local small, large = add(fleet, 1), fleet:add_worker({ "large" }, nil, { name = "w1" })
+		fleet:wait("both have shards", function() return small.shards[1] and large.shards[1] end)
+		assert.same({ 8, 32 }, { #small.shards, #large.shards })
+	end)
+
+	Fleet.case("no shard waits for two workers on one host that keep crashing #extended", SHORT_LEASES, function(fleet)
+		local good, bad, turn, next_ms = add(fleet, 1), { add(fleet, 2), add(fleet, 2) }, 0, 0
+		local function keep_crashing()
+			if now_ms() >= next_ms then
+				turn, next_ms = turn + 1, now_ms() + 1000
+				bad[turn % 2 + 1]:kill()
+				bad[turn % 2 + 1] = add(fleet, 2)
+			end
+		end
+		fleet:wait("the loop has gone on for a while", function()
+			keep_crashing()
+			return turn > 12
+		end)
+		fleet:wait("the good worker runs every shard", function()
+			keep_crashing()
+			return #good.shards == 24
+		end)
 	end)
 
 	Fleet.case("a worker has a share only of the topics that it serves", TWO_TOPICS, function(fleet)

@@ -93,10 +93,11 @@ describe("a message", function()
 	Fleet.case("about a trial's timeout names no file #extended", { servers = { nodes = 1, alone = true,
 		flags = { "--own-partitions", "off" } }, timeouts = false, paused = { "rebalance" }, brokers = 2,
 		topics = { { name = "t", partitions = 3 } } }, function(fleet)
-		-- It moves a partition back and forth, slowly.
+		-- It moves a partition back and forth. On any machine, one pass must stay within a policy's budget of 2 s, and
+		-- all passes must exceed the trial's 3 s.
 		local source = [[--!veena 2
 			return { plan = function(cluster)
-				for _ = 1, 3e6 do local _ = ("x"):rep(50) end
+				for _ = 1, 6e5 do local _ = ("x"):rep(50) end
 				return { { topic = "t", partition = 0, to = "b1" }, { topic = "t", partition = 0, to = "b2" } }
 			end }]]
 		local refusal = fleet.node:post("/v1/policies/rebalance/try", { source = source, passes = 100 }, 400).json

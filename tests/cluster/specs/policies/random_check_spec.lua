@@ -78,7 +78,7 @@ describe("a rollback", function()
 		node:put("/v1/policies/layout", { source = '--!veena 2\nreturn (require "shipped.layout")' }, 200)
 		sh:write("try.lua", [=[
 			local source = [[return { plan = function()
-				for _ = 1, 3e6 do local _ = ("x"):rep(50) end
+				for _ = 1, 6e5 do local _ = ("x"):rep(50) end
 				return { { topic = "t", partition = 0, to = "b1" }, { topic = "t", partition = 0, to = "b2" } }
 			end }]]
 			require("veena.client").current:call("POST", "/v1/policies/rebalance/try", { source = source, passes = 100 })]=])

@@ -50,64 +50,57 @@ static double read_weight(const struct cluster_view *v, struct str tags, struct 
 }
 
 /* A worker is awaited just after it has expired, and again just after the first other one has arrived. */
-static bool is_awaited(const struct cluster_view *v, const struct fsm_worker_name *name)
+static bool is_awaited(const struct cluster_view *v, uint64_t expired_ms)
 {
 	uint64_t first_arrival_ms = UINT64_MAX;
 	FSM_EACH_MEMBER (m, v->members)
-		if (m->worker.since_ms >= name->expired_ms)
+		if (m->worker.since_ms >= expired_ms)
 			first_arrival_ms = MIN(first_arrival_ms, m->worker.since_ms);
 	if (first_arrival_ms == UINT64_MAX)
-		return v->steady_ms < name->expired_ms + AFTER_EXPIRY_MS;
+		return v->steady_ms < expired_ms + AFTER_EXPIRY_MS;
 	return v->steady_ms < first_arrival_ms + AFTER_ARRIVAL_MS;
 }
 
-static size_t count_returned(const struct cluster_view *v, const struct fsm_worker_name *name)
+/* Counts the workers of this name that have started since the heartbeat at `heard_index`. */
+static size_t count_successors(const struct cluster_view *v, struct str name, raft_index heard_index)
 {
-	size_t returned = 0;
+	size_t count = 0;
 	FSM_EACH_MEMBER (m, v->members)
-		returned += m->registration > name->heard_index && m->worker.readiness != FSM_WORKER_UNKNOWN &&
-		            str_eq(fsm_worker_name_of(m->id), fsm_worker_name_of(name->login.member));
-	return returned;
+		count += m->registration > heard_index && m->worker.readiness != FSM_WORKER_UNKNOWN &&
+		         str_eq(fsm_worker_name_of(m->id), name);
+	return count;
 }
 
-static bool has_served_scope(const struct cluster_view *v, struct str lost)
+static uint64_t find_last_expiry(const struct cluster_view *v)
 {
-	for (struct fsm_lost_worker w; fsm_next_lost_worker(&lost, &w);)
-		if (serves_scope(v, w.topics))
-			return true;
-	return false;
-}
-
-static void list_absent(const struct cluster_view *v, const struct fsm_worker_name *name, struct buf *sharers,
-                        struct arena *arena)
-{
-	size_t returned = count_returned(v, name);
-	struct str lost = name->lost;
-	for (struct fsm_lost_worker w; fsm_next_lost_worker(&lost, &w);) {
-		if (!serves_scope(v, w.topics))
-			continue;
-		if (returned > 0) {
-			returned--;
-			continue;
-		}
-		const struct sharer sharer = { w.topics, read_weight(v, w.tags, arena), ABSENT, 0 };
-		buf_put(sharers, &sharer, sizeof(sharer));
-	}
+	struct fsm_worker_name name;
+	uint64_t last_ms = 0;
+	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
+		for (struct fsm_lost_worker w; fsm_next_lost_worker(&name.lost, &w);)
+			if (serves_scope(v, w.topics))
+				last_ms = MAX(last_ms, w.expired_ms);
+	return last_ms;
 }
 
 /* Only the last outage counts. Otherwise each replacement of a crashed pod would be the first arrival for the names of
  * earlier losses, and its shards would wait for those. */
 static void list_awaited(const struct cluster_view *v, uint32_t most_failures, struct buf *sharers, struct arena *arena)
 {
+	const uint64_t last_expiry_ms = find_last_expiry(v);
 	struct fsm_worker_name name;
-	uint64_t last_expiry_ms = 0;
-	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
-		if (has_served_scope(v, name.lost))
-			last_expiry_ms = MAX(last_expiry_ms, name.expired_ms);
 	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;) {
-		const bool is_recent = name.expired_ms + FSM_SAME_OUTAGE_MS > last_expiry_ms;
-		if (is_recent && name.expiries <= most_failures && is_awaited(v, &name))
-			list_absent(v, &name, sharers, arena);
+		size_t returned = 0;
+		for (struct fsm_lost_worker w;
+		     name.failures <= most_failures && fsm_next_lost_worker(&name.lost, &w);) {
+			if (w.expired_ms + FSM_SAME_OUTAGE_MS <= last_expiry_ms || !serves_scope(v, w.topics))
+				continue;
+			if (count_successors(v, fsm_worker_name_of(name.login.member), w.heard_index) > returned) {
+				returned++;
+			} else if (is_awaited(v, w.expired_ms)) {
+				const struct sharer sharer = { w.topics, read_weight(v, w.tags, arena), ABSENT, 0 };
+				buf_put(sharers, &sharer, sizeof(sharer));
+			}
+		}
 	}
 }
 

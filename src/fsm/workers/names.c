@@ -4,6 +4,7 @@
 #include "fsm/workers/names.h"
 
 #include <ctype.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -170,23 +171,6 @@ static void count_expiry(struct apply *a, struct fsm_worker_name *name, const st
 	}
 }
 
-/* A namesake that registered later is a successor. Otherwise two workers in a crash loop would be one endless outage.
- */
-static bool is_same_outage(struct apply *a, const struct fsm_worker_name *name, const struct fsm_member_extra *x)
-{
-	return format_of(a) >= FSM_FORMAT_9 && x->broker.registration <= name->heard_index &&
-	       steady_time_of(a) < name->expired_ms + FSM_SAME_OUTAGE_MS;
-}
-
-/* Each worker is a line of topics and a line of tags. One that takes no shards is not worth waiting for. */
-static void add_lost(struct apply *a, struct fsm_worker_name *name, const struct fsm_member_extra *x)
-{
-	if (format_of(a) < FSM_FORMAT_9 || x->cordoned || x->maintenance.deadline_ms || name->lost.len > LOST_BYTES_MAX)
-		return;
-	name->lost = str_of(arena_printf(a->arena, STR_FMT STR_FMT "\n" STR_FMT "\n", STR_ARG(name->lost),
-	                                 STR_ARG(x->topics), STR_ARG(x->tags)));
-}
-
 static bool cut_line(struct str *text, struct str *line)
 {
 	const char *end = text->len > 0 ? memchr(text->p, '\n', text->len) : NULL;
@@ -197,9 +181,58 @@ static bool cut_line(struct str *text, struct str *line)
 	return true;
 }
 
+static bool cut_number(struct str *text, uint64_t *number)
+{
+	struct str line;
+	return cut_line(text, &line) && u64_parse(line, number);
+}
+
+/* Each field of a worker is a line. Neither topics nor JSON can contain a line break. */
 bool fsm_next_lost_worker(struct str *lost, struct fsm_lost_worker *out)
 {
-	return cut_line(lost, &out->topics) && cut_line(lost, &out->tags);
+	return cut_number(lost, &out->expired_ms) && cut_number(lost, &out->registration) &&
+	       cut_number(lost, &out->heard_index) && cut_line(lost, &out->topics) && cut_line(lost, &out->tags);
+}
+
+static void put_lost_worker(struct buf *lost, const struct fsm_lost_worker *w)
+{
+	buf_printf(lost, "%" PRIu64 "\n%" PRIu64 "\n%" PRIu64 "\n" STR_FMT "\n" STR_FMT "\n", w->expired_ms,
+	           w->registration, w->heard_index, STR_ARG(w->topics), STR_ARG(w->tags));
+}
+
+/* Two workers that never ran at the same time are one process that has restarted. They can expire in either order. */
+static bool is_restart(const struct fsm_lost_worker *x, const struct fsm_lost_worker *y)
+{
+	return str_eq(x->topics, y->topics) && (x->registration > y->heard_index || y->registration > x->heard_index);
+}
+
+/* A restarted worker is listed once, or a crash loop would look like the loss of many. One that takes no shards is not
+ * worth waiting for. */
+static struct str list_lost(struct apply *a, struct str earlier, const struct fsm_member_extra *x)
+{
+	struct fsm_lost_worker last = { steady_time_of(a), x->broker.registration, x->broker.lease.from, x->topics,
+		                        x->tags };
+	struct buf lost = { 0 };
+	bool is_merged = false;
+	for (struct fsm_lost_worker w; fsm_next_lost_worker(&earlier, &w);) {
+		if (w.expired_ms + FSM_SAME_OUTAGE_MS <= last.expired_ms)
+			continue;
+		if (is_merged || !is_restart(&w, &last)) {
+			put_lost_worker(&lost, &w);
+			continue;
+		}
+		is_merged = true;
+		if (w.registration > last.registration) {
+			last.registration = w.registration;
+			last.heard_index = w.heard_index;
+		}
+	}
+	if (!x->cordoned && !x->maintenance.deadline_ms && lost.len < LOST_BYTES_MAX)
+		put_lost_worker(&lost, &last);
+	const struct str list =
+	    lost.len > 0 ? arena_str(a->arena, (struct str){ (const char *)lost.data, lost.len }) : STR_LIT("");
+	buf_fini(&lost);
+	return list;
 }
 
 static int remember(struct apply *a, struct str key, struct str id, const struct fsm_member_extra *x)
@@ -211,13 +244,11 @@ static int remember(struct apply *a, struct str key, struct str id, const struct
 	if (rc)
 		return rc;
 	count_expiry(a, &name, x);
-	if (!is_same_outage(a, &name, x)) {
-		name.heard_index = x->broker.lease.from;
-		name.lost = STR_LIT("");
-	}
-	add_lost(a, &name, x);
+	if (format_of(a) >= FSM_FORMAT_9)
+		name.lost = list_lost(a, name.lost, x);
 	name.topics = x->topics;
 	name.expired_ms = steady_time_of(a);
+	name.heard_index = x->broker.lease.from;
 	name.has_returned = false;
 	name.labels = str_is(x->labels, "{}") ? STR_LIT("") : x->labels;
 	name.cordoned = x->cordoned;

@@ -20,10 +20,10 @@ struct fsm_worker_name {
 	struct broker_login login;
 	struct str topics;
 	uint64_t expired_ms;    /* steady time */
-	raft_index heard_index; /* its last heartbeat, or that of the first in `lost` */
+	raft_index heard_index; /* its last heartbeat */
 	bool has_returned;      /* Another worker of this name has registered since then. */
 
-	/* The workers of this name that have expired in its last outage; see fsm_next_lost_worker. From format 9. */
+	/* The workers of this name that have expired lately; see fsm_next_lost_worker. From format 9. */
 	struct str lost;
 
 	uint32_t expiries;       /* Namesakes that expire together count once. */
@@ -37,10 +37,12 @@ struct fsm_worker_name {
 };
 
 struct fsm_lost_worker {
+	uint64_t expired_ms;
+	raft_index registration, heard_index;
 	struct str topics, tags;
 };
 
-/* Takes the next worker from `lost`. Returns false at its end. */
+/* Takes the next worker from `lost`, in the order of expiry. Returns false at its end. */
 bool fsm_next_lost_worker(struct str *lost, struct fsm_lost_worker *out);
 struct str fsm_worker_name_of(struct str id);
 /* Advances `id`, which starts zeroed, to the next registered worker of this name. ERR_NOTFOUND: the end. */

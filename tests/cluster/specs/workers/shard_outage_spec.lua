@@ -67,6 +67,20 @@ describe("after an outage", function()
 		assert.same({ 8, 8 }, { #first.shards, #second.shards })
 	end)
 
+	Fleet.case("so does the first worker after a crash loop of all", SHORT_LEASES, function(fleet)
+		local workers = start_six(fleet)
+		for _ = 1, 3 do
+			for i = 1, 6 do
+				workers[i]:kill()
+				workers[i] = add(fleet, i)
+			end
+		end
+		kill_all(fleet, workers)
+		local first = add(fleet, 1)
+		fleet:wait("it has shards", function() return first.shards[1] end)
+		assert.equal(8, #first.shards)
+	end)
+
 	Fleet.case("so does the first worker of each service, if the hosts run two", TWO_TOPICS, function(fleet)
 		local workers = {}
 		for i = 1, 6 do

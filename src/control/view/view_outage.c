@@ -61,13 +61,25 @@ static bool is_awaited(const struct cluster_view *v, uint64_t expired_ms)
 	return v->steady_ms < first_arrival_ms + AFTER_ARRIVAL_MS;
 }
 
+static bool has_name(const struct fsm_member *m, const struct fsm_worker_name *name)
+{
+	return str_eq(fsm_worker_name_of(m->id), fsm_worker_name_of(name->login.member));
+}
+
+/* Rates how unreliable a name is. Its failures rise above 1 only if it loses shards, which a delayed worker seldom has.
+ * So a second expiry counts too. Further ones do not, because those of a fast loop are counted only roughly. */
+static uint32_t score_name(const struct fsm_worker_name *name)
+{
+	return MAX(name->failures, MIN(name->expiries, 2));
+}
+
 /* Counts the workers of this name that have started since the heartbeat at `heard_index`. */
-static size_t count_successors(const struct cluster_view *v, struct str name, raft_index heard_index)
+static size_t count_successors(const struct cluster_view *v, const struct fsm_worker_name *name, raft_index heard_index)
 {
 	size_t count = 0;
 	FSM_EACH_MEMBER (m, v->members)
-		count += m->registration > heard_index && m->worker.readiness != FSM_WORKER_UNKNOWN &&
-		         str_eq(fsm_worker_name_of(m->id), name);
+		count +=
+		    m->registration > heard_index && m->worker.readiness != FSM_WORKER_UNKNOWN && has_name(m, name);
 	return count;
 }
 
@@ -82,19 +94,20 @@ static uint64_t find_last_expiry(const struct cluster_view *v)
 	return last_ms;
 }
 
-/* Only the last outage counts. Otherwise each replacement of a crashed pod would be the first arrival for the names of
- * earlier losses, and its shards would wait for those. */
-static void list_awaited(const struct cluster_view *v, uint32_t most_failures, struct buf *sharers, struct arena *arena)
+/* Only the last outage counts. Otherwise each replacement of a crashed pod would be the first arrival for the workers
+ * of earlier losses, and its shards would wait for those. */
+static void list_awaited(const struct cluster_view *v, uint32_t worst_score, struct buf *sharers, struct arena *arena)
 {
 	const uint64_t last_expiry_ms = find_last_expiry(v);
 	struct fsm_worker_name name;
 	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;) {
 		size_t returned = 0;
-		for (struct fsm_lost_worker w;
-		     name.failures <= most_failures && fsm_next_lost_worker(&name.lost, &w);) {
+		if (score_name(&name) > worst_score)
+			continue;
+		for (struct fsm_lost_worker w; fsm_next_lost_worker(&name.lost, &w);) {
 			if (w.expired_ms + FSM_SAME_OUTAGE_MS <= last_expiry_ms || !serves_scope(v, w.topics))
 				continue;
-			if (count_successors(v, fsm_worker_name_of(name.login.member), w.heard_index) > returned) {
+			if (count_successors(v, &name, w.heard_index) > returned) {
 				returned++;
 			} else if (is_awaited(v, w.expired_ms)) {
 				const struct sharer sharer = { w.topics, read_weight(v, w.tags, arena), ABSENT, 0 };
@@ -110,26 +123,40 @@ static bool is_sound(const struct view_scope *s, size_t row)
 	return w->receives && !w->is_failing && !w->has_verdict && s->rows[row].worker.readiness != FSM_WORKER_FAILING;
 }
 
-/* A worker that has expired twice more than another is in a crash loop or behind a link that flaps. It has no share and
- * is not awaited, because it would take those shards down again. Returns 0 if no worker is sound. */
-static uint32_t find_most_failures(const struct view_scope *s)
+/* Returns the score of each row. A worker that is not delayed has 0, even if a namesake keeps crashing. */
+static const uint32_t *score_present(const struct cluster_view *v, const struct view_scope *s, struct arena *arena)
 {
-	uint32_t fewest = UINT32_MAX;
+	uint32_t *scores = arena_alloc(arena, s->workers.count * sizeof(*scores));
+	struct fsm_worker_name name;
 	for (size_t i = 0; i < s->workers.count; i++)
-		if (is_sound(s, i))
-			fewest = MIN(fewest, s->rows[i].observed.failures);
-	return fewest == UINT32_MAX ? 0 : fewest + 1;
+		scores[i] = s->rows[i].observed.failures;
+	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
+		for (size_t i = 0; i < s->workers.count; i++)
+			if (scores[i] > 0 && has_name(&s->rows[i], &name))
+				scores[i] = MAX(scores[i], score_name(&name));
+	return scores;
 }
 
-static void list_present(const struct cluster_view *v, const struct view_scope *s, uint32_t most_failures,
-                         struct buf *sharers, struct arena *arena)
+/* A worker whose score is two above another's is in a crash loop or behind a link that flaps. It has no share and is
+ * not awaited, because it would take those shards down again. Returns 0 if no worker is sound. */
+static uint32_t find_worst_score(const struct view_scope *s, const uint32_t *scores)
+{
+	uint32_t best = UINT32_MAX;
+	for (size_t i = 0; i < s->workers.count; i++)
+		if (is_sound(s, i))
+			best = MIN(best, scores[i]);
+	return best == UINT32_MAX ? 0 : best + 1;
+}
+
+static void list_present(const struct cluster_view *v, const struct view_scope *s, const uint32_t *scores,
+                         uint32_t worst_score, struct buf *sharers, struct arena *arena)
 {
 	const bool awaits_workers = sharers->len > 0;
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
 		/* A late worker has probably been cut off with those that are awaited. */
 		const bool is_expected = !s->standing[i].is_late || awaits_workers;
-		if (!is_sound(s, i) || m->observed.failures > most_failures || !is_expected)
+		if (!is_sound(s, i) || scores[i] > worst_score || !is_expected)
 			continue;
 		const struct sharer sharer = { m->topics, read_weight(v, m->tags, arena), i, 0 };
 		buf_put(sharers, &sharer, sizeof(sharer));
@@ -200,11 +227,12 @@ const struct view_outage *view_find_outage(const struct cluster_view *v, struct 
 		return s->outage;
 
 	struct view_outage *outage = arena_zalloc(arena, sizeof(*outage));
-	const uint32_t most_failures = find_most_failures(s);
-	list_awaited(v, most_failures, &list, arena);
+	const uint32_t *scores = score_present(v, s, arena);
+	const uint32_t worst_score = find_worst_score(s, scores);
+	list_awaited(v, worst_score, &list, arena);
 	const size_t awaited = list.len / sizeof(struct sharer);
 	outage->awaits_workers = awaited > 0;
-	list_present(v, s, most_failures, &list, arena);
+	list_present(v, s, scores, worst_score, &list, arena);
 	struct sharer *sharers = (struct sharer *)list.data;
 	const size_t count = list.len / sizeof(*sharers);
 	for (size_t i = 0; i < count; i++) {

@@ -113,6 +113,17 @@ describe("after an outage", function()
 		end)
 	end)
 
+	Fleet.case("workers in a crash loop take no excess", SHORT_LEASES, function(fleet)
+		local kept, lost, bad = add(fleet, 1), add(fleet, 2), {}
+		fleet:wait("even", 24)
+		fleet.sh:ok("veena control pause rebalance test")
+		for _ = 1, 2 do kill_all(fleet, { add(fleet, 3), add(fleet, 4) }) end
+		for i = 1, 2 do bad[i] = add(fleet, 2 + i) end
+		lost:kill()
+		fleet:wait("every shard runs", function() return #kept.shards + count_shards(bad) == 24 end)
+		assert.equal(24, #kept.shards)
+	end)
+
 	Fleet.case("a worker has a share only of the topics that it serves", TWO_TOPICS, function(fleet)
 		local both, other, workers = fleet:add_worker{ "jobs", "large" }, fleet:add_worker{ "large" }, {}
 		for i = 1, 5 do workers[i] = add(fleet, i) end

@@ -84,7 +84,7 @@ LINTER_SPEC := tests/lint/lint_spec.lua
 # The policy specs take ten times as long under AddressSanitizer, so each file of spec/ is a program of its own. The
 # random fleets of rest_spec and of the policy checker would take too long even so.
 ASAN_SPECS := $(filter-out spec/rest_spec.lua spec/check_spec.lua,$(filter spec/%_spec.lua,$(FILES))) contrib/policies
-asan_spec_line = busted 900 policies-asan/$(notdir $(1:.lua=)) LD_PRELOAD=$$(gcc -print-file-name=libasan.so) \
+asan_spec_line = busted 1800 policies-asan/$(notdir $(1:.lua=)) LD_PRELOAD=$$(gcc -print-file-name=libasan.so) \
 	$(call LUA_PATHS,asan) $(BUSTED) --filter-out=checker $1
 
 # $1 patterns of the policy specs that do not run under AddressSanitizer. `nice` leaves the CPU to any clusters beside them.

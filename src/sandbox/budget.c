@@ -20,19 +20,23 @@
  * that uses metatables therefore has a smaller stack, and its clock is checked at every call. */
 #define STACK_MAX (512u << 10)
 
-/* Under AddressSanitizer a request's instructions take most of its time, so a slow machine would change the result. */
+/* Under AddressSanitizer a run's instructions take most of its time, so a slow machine would change the result. */
 #ifdef __SANITIZE_ADDRESS__
-#define REQUEST_CPU_MS 750
+#define SLOWDOWN 3
 #else
-#define REQUEST_CPU_MS 250
+#define SLOWDOWN 1
 #endif
 
 const struct sandbox_budget sandbox_budget_request = {
 	.instructions = 5000000,
 	.memory = 32u << 20,
-	.cpu_ms = REQUEST_CPU_MS,
+	.cpu_ms = 250 * SLOWDOWN,
 };
-const struct sandbox_budget sandbox_budget_pass = { .instructions = 50000000, .memory = 64u << 20, .cpu_ms = 2000 };
+const struct sandbox_budget sandbox_budget_pass = {
+	.instructions = 50000000,
+	.memory = 64u << 20,
+	.cpu_ms = 2000 * SLOWDOWN,
+};
 
 /* Jump past Lua's error handling, so that no pcall, message handler or __close method can prolong the run. */
 void budget_abort(struct sandbox *sb, enum limit limit)

@@ -61,13 +61,14 @@ static bool is_awaited(const struct cluster_view *v, uint64_t expired_ms)
 	return v->steady_ms < first_arrival_ms + AFTER_ARRIVAL_MS;
 }
 
-static bool has_name(const struct fsm_member *m, const struct fsm_worker_name *name)
+static bool has_name(const struct cluster_view *v, const struct fsm_member *m, const struct fsm_worker_name *name)
 {
-	return str_eq(fsm_worker_name_of(m->id), fsm_worker_name_of(name->login.member));
+	return str_eq(fsm_worker_name_of(m->id), fsm_worker_name_of(name->login.member)) &&
+	       str_eq(fsm_worker_user(v->txn, m->id), name->login.username);
 }
 
-/* Rates how unreliable a name is. Its failures rise above 1 only if it loses shards, which a delayed worker seldom has.
- * So a second expiry counts too. Further ones do not, because those of a fast loop are counted only roughly. */
+/* Rates how unreliable a name is. `failures` rises above 1 only if a worker expires with shards, which a delayed one
+ * seldom has. So a second expiry counts too. Further ones do not, because a fast loop is counted only roughly. */
 static uint32_t score_name(const struct fsm_worker_name *name)
 {
 	return MAX(name->failures, MIN(name->expiries, 2));
@@ -79,7 +80,7 @@ static size_t count_successors(const struct cluster_view *v, const struct fsm_wo
 	size_t count = 0;
 	FSM_EACH_MEMBER (m, v->members)
 		count +=
-		    m->registration > heard_index && m->worker.readiness != FSM_WORKER_UNKNOWN && has_name(m, name);
+		    m->registration > heard_index && m->worker.readiness != FSM_WORKER_UNKNOWN && has_name(v, m, name);
 	return count;
 }
 
@@ -132,7 +133,7 @@ static const uint32_t *score_present(const struct cluster_view *v, const struct 
 		scores[i] = s->rows[i].observed.failures;
 	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
 		for (size_t i = 0; i < s->workers.count; i++)
-			if (scores[i] > 0 && has_name(&s->rows[i], &name))
+			if (scores[i] > 0 && has_name(v, &s->rows[i], &name))
 				scores[i] = MAX(scores[i], score_name(&name));
 	return scores;
 }

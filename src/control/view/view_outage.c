@@ -84,34 +84,37 @@ static size_t count_successors(const struct cluster_view *v, const struct fsm_wo
 	return count;
 }
 
-static uint64_t find_last_expiry(const struct cluster_view *v)
+static uint64_t find_last_expiry(const struct cluster_view *v, struct fsm_worker_names names)
 {
-	struct fsm_worker_name name;
 	uint64_t last_ms = 0;
-	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
-		for (struct fsm_lost_worker w; fsm_next_lost_worker(&name.lost, &w);)
-			if (serves_scope(v, w.topics))
-				last_ms = MAX(last_ms, w.expired_ms);
+	for (const struct fsm_worker_name *name = names.items; name < names.items + names.count; name++) {
+		const struct fsm_lost_worker *lost = name->lost.items;
+		for (size_t i = 0; i < name->lost.count; i++)
+			if (serves_scope(v, lost[i].topics))
+				last_ms = MAX(last_ms, lost[i].expired_ms);
+	}
 	return last_ms;
 }
 
 /* Only the last outage counts. Otherwise each replacement of a crashed pod would be the first arrival for the workers
  * of earlier losses, and its shards would wait for those. */
-static void list_awaited(const struct cluster_view *v, uint32_t worst_score, struct buf *sharers, struct arena *arena)
+static void list_awaited(const struct cluster_view *v, struct fsm_worker_names names, uint32_t worst_score,
+                         struct buf *sharers, struct arena *arena)
 {
-	const uint64_t last_expiry_ms = find_last_expiry(v);
-	struct fsm_worker_name name;
-	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;) {
+	const uint64_t last_expiry_ms = find_last_expiry(v, names);
+	for (const struct fsm_worker_name *name = names.items; name < names.items + names.count; name++) {
+		const struct fsm_lost_worker *lost = name->lost.items;
 		size_t returned = 0;
-		if (score_name(&name) > worst_score)
+		if (score_name(name) > worst_score)
 			continue;
-		for (struct fsm_lost_worker w; fsm_next_lost_worker(&name.lost, &w);) {
-			if (w.expired_ms + FSM_SAME_OUTAGE_MS <= last_expiry_ms || !serves_scope(v, w.topics))
+		for (size_t i = 0; i < name->lost.count; i++) {
+			const struct fsm_lost_worker *w = &lost[i];
+			if (w->expired_ms + FSM_SAME_OUTAGE_MS <= last_expiry_ms || !serves_scope(v, w->topics))
 				continue;
-			if (count_successors(v, &name, w.heard_index) > returned) {
+			if (count_successors(v, name, w->heard_index) > returned) {
 				returned++;
-			} else if (is_awaited(v, w.expired_ms)) {
-				const struct sharer sharer = { w.topics, read_weight(v, w.tags, arena), ABSENT, 0 };
+			} else if (is_awaited(v, w->expired_ms)) {
+				const struct sharer sharer = { w->topics, read_weight(v, w->tags, arena), ABSENT, 0 };
 				buf_put(sharers, &sharer, sizeof(sharer));
 			}
 		}
@@ -125,16 +128,16 @@ static bool is_sound(const struct view_scope *s, size_t row)
 }
 
 /* Returns the score of each row. A worker that is not delayed has 0, even if a namesake keeps crashing. */
-static const uint32_t *score_present(const struct cluster_view *v, const struct view_scope *s, struct arena *arena)
+static const uint32_t *score_present(const struct cluster_view *v, const struct view_scope *s,
+                                     struct fsm_worker_names names, struct arena *arena)
 {
 	uint32_t *scores = arena_alloc(arena, s->workers.count * sizeof(*scores));
-	struct fsm_worker_name name;
 	for (size_t i = 0; i < s->workers.count; i++)
 		scores[i] = s->rows[i].observed.failures;
-	for (struct str key = { 0 }; fsm_next_worker_name(v->txn, &key, &name) == 0;)
+	for (const struct fsm_worker_name *name = names.items; name < names.items + names.count; name++)
 		for (size_t i = 0; i < s->workers.count; i++)
-			if (scores[i] > 0 && has_name(v, &s->rows[i], &name))
-				scores[i] = MAX(scores[i], score_name(&name));
+			if (scores[i] > 0 && has_name(v, &s->rows[i], name))
+				scores[i] = MAX(scores[i], score_name(name));
 	return scores;
 }
 
@@ -222,18 +225,20 @@ static const uint32_t *find_limits(const struct cluster_view *v, const struct vi
 
 const struct view_outage *view_find_outage(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
 {
+	struct arena scratch = { 0 }; /* `arena` would keep a list of all names for each scope of a sweep. */
 	struct buf list = { 0 };
 	size_t delayed = 0, late = 0;
 	if (s->outage)
 		return s->outage;
 
 	struct view_outage *outage = arena_zalloc(arena, sizeof(*outage));
-	const uint32_t *scores = score_present(v, s, arena);
+	const struct fsm_worker_names names = fsm_list_worker_names(v->txn, &scratch);
+	const uint32_t *scores = score_present(v, s, names, &scratch);
 	const uint32_t worst_score = find_worst_score(s, scores);
-	list_awaited(v, worst_score, &list, arena);
+	list_awaited(v, names, worst_score, &list, &scratch);
 	const size_t awaited = list.len / sizeof(struct sharer);
 	outage->awaits_workers = awaited > 0;
-	list_present(v, s, scores, worst_score, &list, arena);
+	list_present(v, s, scores, worst_score, &list, &scratch);
 	struct sharer *sharers = (struct sharer *)list.data;
 	const size_t count = list.len / sizeof(*sharers);
 	for (size_t i = 0; i < count; i++) {
@@ -246,6 +251,7 @@ const struct view_outage *view_find_outage(const struct cluster_view *v, struct 
 	if (delayed > 0 || awaited + late > 1)
 		outage->limits = find_limits(v, s, sharers, count, arena);
 	buf_fini(&list);
+	arena_fini(&scratch);
 	s->outage = outage;
 	return outage;
 }

@@ -4,9 +4,7 @@
 #include "fsm/workers/names.h"
 
 #include <ctype.h>
-#include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "fsm/members/maintenance.h"
 #include "fsm/members/members_internal.h"
@@ -15,6 +13,16 @@
 
 #define KIND STR_LIT("worker_name")
 #define LOST_BYTES_MAX 32768 /* Each expiry rewrites the list. Any further workers of one name are not awaited. */
+#define LOST_FIXED_BYTES 32  /* about what a lost worker takes besides its topics and tags */
+
+static const struct field lost_fields[] = {
+	FIELD(U64, fsm_lost_worker, expired_ms, "expired_ms", 0),
+	FIELD(U64, fsm_lost_worker, registration, "registration", 0),
+	FIELD(U64, fsm_lost_worker, heard_index, "heard_index", 0),
+	FIELD(STR, fsm_lost_worker, topics, "topics", 0),
+	FIELD(STR, fsm_lost_worker, tags, "tags", 0),
+};
+static const struct record_type fsm_lost_worker_type = RECORD_TYPE("lost worker", fsm_lost_worker, lost_fields);
 
 static const struct field name_fields[] = {
 	FIELD_SUB(RECORD, fsm_worker_name, login, "login", 0, broker_login),
@@ -28,7 +36,7 @@ static const struct field name_fields[] = {
 	FIELD(STR, fsm_worker_name, labels, "labels", FIELD_OMITEMPTY),
 	FIELD(BOOL, fsm_worker_name, cordoned, "cordoned", 0),
 	FIELD_SUB(RECORD, fsm_worker_name, maintenance, "maintenance", 0, maintenance),
-	FIELD(STR, fsm_worker_name, lost, "lost", FIELD_OMITEMPTY | FIELD_ADDED),
+	FIELD_SUB(RECORD_LIST, fsm_worker_name, lost, "lost", FIELD_OMITEMPTY | FIELD_ADDED, fsm_lost_worker),
 };
 static const struct record_type name_type = RECORD_TYPE("worker name", fsm_worker_name, name_fields);
 
@@ -171,35 +179,6 @@ static void count_expiry(struct apply *a, struct fsm_worker_name *name, const st
 	}
 }
 
-static bool cut_line(struct str *text, struct str *line)
-{
-	const char *end = text->len > 0 ? memchr(text->p, '\n', text->len) : NULL;
-	if (!end)
-		return false;
-	*line = (struct str){ text->p, (size_t)(end - text->p) };
-	*text = (struct str){ end + 1, text->len - line->len - 1 };
-	return true;
-}
-
-static bool cut_number(struct str *text, uint64_t *number)
-{
-	struct str line;
-	return cut_line(text, &line) && u64_parse(line, number);
-}
-
-/* Each field of a worker is a line. Neither topics nor JSON can contain a line break. */
-bool fsm_next_lost_worker(struct str *lost, struct fsm_lost_worker *out)
-{
-	return cut_number(lost, &out->expired_ms) && cut_number(lost, &out->registration) &&
-	       cut_number(lost, &out->heard_index) && cut_line(lost, &out->topics) && cut_line(lost, &out->tags);
-}
-
-static void put_lost_worker(struct buf *lost, const struct fsm_lost_worker *w)
-{
-	buf_printf(lost, "%" PRIu64 "\n%" PRIu64 "\n%" PRIu64 "\n" STR_FMT "\n" STR_FMT "\n", w->expired_ms,
-	           w->registration, w->heard_index, STR_ARG(w->topics), STR_ARG(w->tags));
-}
-
 /* Two workers that never ran at the same time are one process that has restarted. They can expire in either order. */
 static bool is_restart(const struct fsm_lost_worker *x, const struct fsm_lost_worker *y)
 {
@@ -208,31 +187,32 @@ static bool is_restart(const struct fsm_lost_worker *x, const struct fsm_lost_wo
 
 /* A restarted worker is listed once, or a crash loop would look like the loss of many. One that takes no shards is not
  * worth waiting for. */
-static struct str list_lost(struct apply *a, struct str earlier, const struct fsm_member_extra *x)
+static struct record_list list_lost(struct apply *a, struct record_list earlier, const struct fsm_member_extra *x)
 {
 	struct fsm_lost_worker last = { steady_time_of(a), x->broker.registration, x->broker.lease.from, x->topics,
 		                        x->tags };
-	struct buf lost = { 0 };
+	struct fsm_lost_worker *lost = arena_alloc(a->arena, (earlier.count + 1) * sizeof(*lost));
+	const struct fsm_lost_worker *items = earlier.items;
+	size_t count = 0, bytes = 0;
 	bool is_merged = false;
-	for (struct fsm_lost_worker w; fsm_next_lost_worker(&earlier, &w);) {
-		if (w.expired_ms + FSM_SAME_OUTAGE_MS <= last.expired_ms)
+	for (size_t i = 0; i < earlier.count; i++) {
+		const struct fsm_lost_worker *w = &items[i];
+		if (w->expired_ms + FSM_SAME_OUTAGE_MS <= last.expired_ms)
 			continue;
-		if (is_merged || !is_restart(&w, &last)) {
-			put_lost_worker(&lost, &w);
+		if (is_merged || !is_restart(w, &last)) {
+			lost[count++] = *w;
+			bytes += LOST_FIXED_BYTES + w->topics.len + w->tags.len;
 			continue;
 		}
 		is_merged = true;
-		if (w.registration > last.registration) {
-			last.registration = w.registration;
-			last.heard_index = w.heard_index;
+		if (w->registration > last.registration) {
+			last.registration = w->registration;
+			last.heard_index = w->heard_index;
 		}
 	}
-	if (!x->cordoned && !x->maintenance.deadline_ms && lost.len < LOST_BYTES_MAX)
-		put_lost_worker(&lost, &last);
-	const struct str list =
-	    lost.len > 0 ? arena_str(a->arena, (struct str){ (const char *)lost.data, lost.len }) : STR_LIT("");
-	buf_fini(&lost);
-	return list;
+	if (!x->cordoned && !x->maintenance.deadline_ms && bytes < LOST_BYTES_MAX)
+		lost[count++] = last;
+	return (struct record_list){ lost, count };
 }
 
 static int remember(struct apply *a, struct str key, struct str id, const struct fsm_member_extra *x)
@@ -291,14 +271,38 @@ int names_on_expiry(struct apply *a, struct str id)
 
 /* ---- Listing and forgetting ---- */
 
-int fsm_next_worker_name(struct store_txn *txn, struct str *key, struct fsm_worker_name *out)
+static int read_next_name(struct store_txn *txn, struct str *key, struct arena *arena, struct fsm_worker_name *out)
 {
 	uint8_t bytes[STORE_KEY_MAX];
 	const struct str prefix = key_pair(bytes, KIND, STR_LIT(""));
-	const int rc = store_find(txn, STORE_X_STATE, key->p ? *key : prefix, true, key, NULL);
+	struct str row;
+	struct err e;
+	const int rc = store_find(txn, STORE_X_STATE, key->p ? *key : prefix, true, key, &row);
 	if (rc)
 		return rc;
-	return str_starts(*key, prefix) ? worker_row_get(txn, *key, &name_type, out) : ERR_NOTFOUND;
+	if (!str_starts(*key, prefix))
+		return ERR_NOTFOUND;
+	return record_read_mp_extensible(&name_type, row.p, row.len, arena, out, &e);
+}
+
+int fsm_next_worker_name(struct store_txn *txn, struct str *key, struct fsm_worker_name *out)
+{
+	struct arena arena = { 0 };
+	const int rc = read_next_name(txn, key, &arena, out);
+	out->lost = (struct record_list){ 0 };
+	arena_fini(&arena);
+	return rc;
+}
+
+struct fsm_worker_names fsm_list_worker_names(struct store_txn *txn, struct arena *arena)
+{
+	struct fsm_worker_name name;
+	struct buf list = { 0 };
+	for (struct str key = { 0 }; read_next_name(txn, &key, arena, &name) == 0;)
+		buf_put(&list, &name, sizeof(name));
+	const struct fsm_worker_names names = { arena_dup(arena, list.data, list.len), list.len / sizeof(name) };
+	buf_fini(&list);
+	return names;
 }
 
 static int next_outdated(struct store_txn *txn, uint64_t steady_ms, struct str *key)

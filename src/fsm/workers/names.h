@@ -23,8 +23,8 @@ struct fsm_worker_name {
 	raft_index heard_index; /* its last heartbeat */
 	bool has_returned;      /* Another worker of this name has registered since then. */
 
-	/* The workers of this name that have expired lately; see fsm_next_lost_worker. From format 9. */
-	struct str lost;
+	/* Of struct fsm_lost_worker: those of this name that have expired lately, in that order. From format 9. */
+	struct record_list lost;
 
 	uint32_t expiries;       /* Namesakes that expire together count once. */
 	uint32_t failures;       /* The expiries that lengthen the delay, */
@@ -42,15 +42,20 @@ struct fsm_lost_worker {
 	struct str topics, tags;
 };
 
-/* Takes the next worker from `lost`, in the order of expiry. Returns false at its end. */
-bool fsm_next_lost_worker(struct str *lost, struct fsm_lost_worker *out);
+struct fsm_worker_names {
+	const struct fsm_worker_name *items;
+	size_t count;
+};
+
 struct str fsm_worker_name_of(struct str id);
 /* Advances `id`, which starts zeroed, to the next registered worker of this name. ERR_NOTFOUND: the end. */
 MUST_CHECK int fsm_next_worker_named(struct store_txn *txn, struct str name, struct str *id);
 /* Empty without authentication. */
 struct str fsm_worker_user(struct store_txn *txn, struct str id);
-/* Advances `key`, which starts zeroed. ERR_NOTFOUND: the end. */
+/* Advances `key`, which starts zeroed, and leaves `lost` empty. ERR_NOTFOUND: the end. */
 MUST_CHECK int fsm_next_worker_name(struct store_txn *txn, struct str *key, struct fsm_worker_name *out);
+/* Lists all names with their lost workers, in the arena. */
+struct fsm_worker_names fsm_list_worker_names(struct store_txn *txn, struct arena *arena);
 /* Would CMD_WORKERS_TIMEOUT forget a name? */
 bool fsm_has_outdated_worker_name(struct store_txn *txn, uint64_t steady_ms);
 

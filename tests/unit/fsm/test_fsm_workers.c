@@ -391,6 +391,28 @@ static void test_an_expiry_delays_the_new_registrations_of_its_name_and_user(voi
 	assert_false(worker_extra(r, HOST(7)).last_resort);
 }
 
+static void test_a_name_lists_its_lost_workers_but_a_restart_only_once(void **state)
+{
+	struct rig *r = *state;
+	struct arena arena = { 0 };
+	begin(r);
+	add_users_worker(r, HOST(0), "ann");
+	const raft_index first = worker_extra(r, HOST(0)).broker.registration;
+	expire_worker(r, HOST(0));
+	add_users_worker(r, HOST(1), "ann");
+	const raft_index restart = worker_extra(r, HOST(1)).broker.registration;
+	expire_worker(r, HOST(1));
+
+	const struct fsm_worker_names names = fsm_list_worker_names(rig_read(r), &arena);
+	assert_int_equal(names.count, 1);
+	assert_int_equal(names.items[0].lost.count, 1);
+	const struct fsm_lost_worker *lost = names.items[0].lost.items;
+	assert_true(lost->registration == restart && restart > first);
+	assert_int_equal(lost->expired_ms, names.items[0].expired_ms);
+	assert_true(str_eq(lost->topics, names.items[0].topics) && str_is(lost->tags, "{}"));
+	arena_fini(&arena);
+}
+
 static void test_workers_stay_out_of_what_the_apply_thread_reloads(void **state)
 {
 	struct rig *r = *state;
@@ -475,6 +497,7 @@ int main(void)
 		CASE(test_a_fence_replaces_the_pause_after_a_delete_or_a_restore),
 		CASE(test_a_heartbeat_that_comes_too_early_wakes_the_target_again),
 		CASE(test_an_expiry_delays_the_new_registrations_of_its_name_and_user),
+		CASE(test_a_name_lists_its_lost_workers_but_a_restart_only_once),
 		CASE(test_workers_stay_out_of_what_the_apply_thread_reloads),
 		CASE(test_each_crash_counts_although_the_restart_precedes_the_expiry),
 		CASE(test_a_cordon_labels_and_maintenance_survive_a_crash),

@@ -61,12 +61,6 @@ static bool is_awaited(const struct cluster_view *v, uint64_t expired_ms)
 	return v->steady_ms < first_arrival_ms + AFTER_ARRIVAL_MS;
 }
 
-static bool has_name(const struct cluster_view *v, const struct fsm_member *m, const struct fsm_worker_name *name)
-{
-	return str_eq(fsm_worker_name_of(m->id), fsm_worker_name_of(name->login.member)) &&
-	       str_eq(fsm_worker_user(v->txn, m->id), name->login.username);
-}
-
 /* Rates how unreliable a name is. `failures` rises above 1 only if a worker expires with shards, which a delayed one
  * seldom has. So a second expiry counts too. Further ones do not, because a fast loop is counted only roughly. */
 static uint32_t score_name(const struct fsm_worker_name *name)
@@ -77,10 +71,11 @@ static uint32_t score_name(const struct fsm_worker_name *name)
 /* Counts the workers of this name that have started since the heartbeat at `heard_index`. */
 static size_t count_successors(const struct cluster_view *v, const struct fsm_worker_name *name, raft_index heard_index)
 {
+	const struct str worker_name = fsm_worker_name_of(name->login.member);
 	size_t count = 0;
 	FSM_EACH_MEMBER (m, v->members)
-		count +=
-		    m->registration > heard_index && m->worker.readiness != FSM_WORKER_UNKNOWN && has_name(v, m, name);
+		count += m->registration > heard_index && m->worker.readiness != FSM_WORKER_UNKNOWN &&
+		         fsm_worker_has_identity(v->txn, m->id, worker_name, name->login.username);
 	return count;
 }
 
@@ -134,10 +129,13 @@ static const uint32_t *score_present(const struct cluster_view *v, const struct 
 	uint32_t *scores = arena_alloc(arena, s->workers.count * sizeof(*scores));
 	for (size_t i = 0; i < s->workers.count; i++)
 		scores[i] = s->rows[i].observed.failures;
-	for (const struct fsm_worker_name *name = names.items; name < names.items + names.count; name++)
+	for (const struct fsm_worker_name *name = names.items; name < names.items + names.count; name++) {
+		const struct str worker_name = fsm_worker_name_of(name->login.member);
 		for (size_t i = 0; i < s->workers.count; i++)
-			if (scores[i] > 0 && has_name(v, &s->rows[i], name))
+			if (scores[i] > 0 &&
+			    fsm_worker_has_identity(v->txn, s->rows[i].id, worker_name, name->login.username))
 				scores[i] = MAX(scores[i], score_name(name));
+	}
 	return scores;
 }
 

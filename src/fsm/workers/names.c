@@ -67,6 +67,11 @@ struct str fsm_worker_user(struct store_txn *txn, struct str id)
 	return login.username;
 }
 
+bool fsm_worker_has_identity(struct store_txn *txn, struct str id, struct str name, struct str user)
+{
+	return str_eq(fsm_worker_name_of(id), name) && str_eq(fsm_worker_user(txn, id), user);
+}
+
 int fsm_next_worker_named(struct store_txn *txn, struct str name, struct str *id)
 {
 	char bytes[MEMBER_ID_MAX + 2];

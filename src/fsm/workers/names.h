@@ -52,6 +52,8 @@ struct str fsm_worker_name_of(struct str id);
 MUST_CHECK int fsm_next_worker_named(struct store_txn *txn, struct str name, struct str *id);
 /* Empty without authentication. */
 struct str fsm_worker_user(struct store_txn *txn, struct str id);
+/* The user must match too, or one user's worker could attract the shards of another's by taking its name. */
+bool fsm_worker_has_identity(struct store_txn *txn, struct str id, struct str name, struct str user);
 /* Advances `key`, which starts zeroed, and leaves `lost` empty. ERR_NOTFOUND: the end. */
 MUST_CHECK int fsm_next_worker_name(struct store_txn *txn, struct str *key, struct fsm_worker_name *out);
 /* Lists all names with their lost workers, in the arena. */

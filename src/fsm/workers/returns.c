@@ -52,12 +52,6 @@ static bool has_own_name(struct str id)
 	return !str_is(fsm_worker_name_of(id), WORKER_DEFAULT_NAME);
 }
 
-/* The user must match, or one user's worker could attract the shards of another's by taking its name. */
-static bool has_identity(struct store_txn *txn, struct str id, struct str name, struct str user)
-{
-	return str_eq(fsm_worker_name_of(id), name) && str_eq(fsm_worker_user(txn, id), user);
-}
-
 static raft_index get_registration(struct store_txn *txn, struct str id)
 {
 	struct fsm_broker broker;
@@ -90,7 +84,7 @@ struct str fsm_find_former_owner(struct store_txn *txn, struct str topic, uint32
 		return newest;
 	/* Workers that share a name share a machine, so a shard on any of them is at home. */
 	const struct str owner = fsm_shard_owner(txn, topic, partition).owner;
-	if (has_identity(txn, owner, former.name, former.user))
+	if (fsm_worker_has_identity(txn, owner, former.name, former.user))
 		return owner;
 	/* A return while the outage lasts would fail, and count against the former owner. */
 	if (former.departure != DEPARTURE_FORCED && owner.len > 0 &&
@@ -101,8 +95,8 @@ struct str fsm_find_former_owner(struct store_txn *txn, struct str topic, uint32
 		/* A namesake that ran beside the former owner is another process, with shards of its own. */
 		const bool has_returned = registration > former.heard_index || registration == former.registration;
 		/* A machine may run one worker for each topic, all under its host name. */
-		if (has_returned && registration > newest_index && has_identity(txn, id, former.name, former.user) &&
-		    fsm_worker_serves(txn, id, topic)) {
+		if (has_returned && registration > newest_index &&
+		    fsm_worker_has_identity(txn, id, former.name, former.user) && fsm_worker_serves(txn, id, topic)) {
 			newest = id;
 			newest_index = registration;
 		}
@@ -153,7 +147,7 @@ int returns_on_state(struct apply *a, struct str topic, uint32_t partition, stru
 	struct former_owner former;
 	if (!get_former(a->txn, topic, partition, steady_time_of(a), &former) || former.departure == DEPARTURE_FORCED)
 		return 0;
-	const bool is_home = has_identity(a->txn, owner, former.name, former.user);
+	const bool is_home = fsm_worker_has_identity(a->txn, owner, former.name, former.user);
 	/* Where the shard has settled, it has left the earlier failures behind. */
 	if (has_run_for(a->txn, topic, partition, &former, steady_time_of(a), STABLE_MS) &&
 	    (is_home || former.departure == DEPARTURE_FAILED))
@@ -206,7 +200,8 @@ static int on_failed_release(struct apply *a, const struct place *p)
 		return rc;
 	if (!get_former(a->txn, p->topic, p->partition, steady_time_of(a), &former))
 		return remember_owner(a, p, classify_failure(a, p));
-	if (!has_identity(a->txn, p->owner, former.name, former.user) || former.departure == DEPARTURE_SHARED_FAILURE)
+	if (!fsm_worker_has_identity(a->txn, p->owner, former.name, former.user) ||
+	    former.departure == DEPARTURE_SHARED_FAILURE)
 		return 0;
 	if (former.departure == DEPARTURE_SENT_BACK)
 		return forget_former(a, p->topic, p->partition);
@@ -226,11 +221,11 @@ int returns_on_release(struct apply *a, const struct place *p, enum release_caus
 		return on_failed_release(a, p);
 	const uint64_t now_ms = steady_time_of(a);
 	const bool has_former = get_former(a->txn, p->topic, p->partition, now_ms, &former);
-	const bool is_guest = has_former && !has_identity(a->txn, p->owner, former.name, former.user);
+	const bool is_guest = has_former && !fsm_worker_has_identity(a->txn, p->owner, former.name, former.user);
 	const bool is_in_outage = has_former && former.departure != DEPARTURE_FORCED &&
 	                          !has_run_for(a->txn, p->topic, p->partition, &former, now_ms, RECOVERED_MS);
 	if (is_guest && former.departure == DEPARTURE_SHARED_FAILURE && !is_in_outage &&
-	    has_identity(a->txn, p->target, former.name, former.user)) {
+	    fsm_worker_has_identity(a->txn, p->target, former.name, former.user)) {
 		former.departure = DEPARTURE_SENT_BACK;
 		return put_former(a, p->topic, p->partition, &former);
 	}
@@ -271,7 +266,7 @@ static bool is_predecessor(struct store_txn *txn, struct str other, struct str i
 {
 	struct fsm_member_counts counts;
 	return get_registration(txn, other) < get_registration(txn, id) &&
-	       has_identity(txn, other, fsm_worker_name_of(id), fsm_worker_user(txn, id)) &&
+	       fsm_worker_has_identity(txn, other, fsm_worker_name_of(id), fsm_worker_user(txn, id)) &&
 	       fsm_get_member_counts(txn, other, &counts) == 0 && counts.owned > 0;
 }
 

@@ -72,7 +72,8 @@ function Fleet:add_datanodes(ids)
 	self:wait("registered", ids)
 end
 
--- Registers a scripted worker. The options are `name`, `addr` and `reports_states`.
+-- Registers a scripted worker. The options are `name`, `addr`, `reports_states`, and `login`, which has the headers of
+-- another user than the fleet's.
 function Fleet:add_worker(topics, tags, options)
 	local worker = Worker.register(self, topics, tags, options or {})
 	table.insert(self.workers, worker)

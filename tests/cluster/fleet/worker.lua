@@ -8,7 +8,7 @@ Worker.__index = Worker
 
 function Worker:request(method, path, body, want)
 	local headers = { ["X-Veena-Session"] = self.id .. ":" .. self.session }
-	for name, value in pairs(self.fleet.worker_headers) do headers[name] = value end
+	for name, value in pairs(self.login or self.fleet.worker_headers) do headers[name] = value end
 	local node, target = self.fleet.node, "/v1/workers/" .. self.id .. path
 	if method == "post" then return node:post(target, body, want, headers) end
 	return node[method](node, target, want, headers)
@@ -78,7 +78,8 @@ end
 function Worker.register(fleet, topics, tags, options)
 	local body = { topics = topics, tags = tags, name = options.name, addr = options.addr }
 	body.knows_patterns = table.concat(topics):find("*", 1, true) and true
-	local worker = fleet.node:post("/v1/workers", body, 201, fleet.worker_headers).json
+	local worker = fleet.node:post("/v1/workers", body, 201, options.login or fleet.worker_headers).json
+	worker.login = options.login
 	worker.fleet = fleet
 	worker.addr = options.addr
 	worker.reports_states = options.reports_states

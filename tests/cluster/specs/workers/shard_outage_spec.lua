@@ -1,7 +1,8 @@
 -- Where shards go after their workers have lost their leases.
 
 local Fleet = require "cluster.fleet"
-local now_ms = require("cluster.harness").proc.now_ms
+local harness = require "cluster.harness"
+local now_ms = harness.proc.now_ms
 
 local JOBS = { "jobs" }
 local SHORT_LEASES = {
@@ -10,6 +11,8 @@ local SHORT_LEASES = {
 local TWO_TOPICS = { settings = SHORT_LEASES.settings,
 	topics = { SHORT_LEASES.topics[1], { name = "large", stateless = true, partitions = 96 } } }
 local WEIGHTS = { settings = { failover_after_s = 4, weight_tag = "size" }, topics = SHORT_LEASES.topics }
+local LOGINS = Fleet.jobs(24)
+LOGINS.settings = SHORT_LEASES.settings
 
 local function add(fleet, number) return fleet:add_worker(JOBS, nil, { name = "w" .. number }) end
 
@@ -30,6 +33,15 @@ local function add_sized(fleet, size) return fleet:add_worker(JOBS, { size = siz
 
 local function await_shares(fleet, small, large)
 	fleet:wait("they have their shares", function() return #small.shards == 3 and #large.shards == 21 end)
+end
+
+-- Creates a second user, and returns a function like `add` for its workers.
+local function add_other_user(fleet)
+	local grant = { action = "work", patterns = JOBS }
+	fleet.node:post("/v1/users", { username = "other", password = "pw", grants = { grant } }, 201)
+	return function(number)
+		return fleet:add_worker(JOBS, nil, { name = "w" .. number, login = harness.as("other:pw") })
+	end
 end
 
 local function kill_all(fleet, workers)
@@ -122,6 +134,27 @@ describe("after an outage", function()
 		lost:kill()
 		fleet:wait("every shard runs", function() return #kept.shards + count_shards(bad) == 24 end)
 		assert.equal(24, #kept.shards)
+	end)
+
+	Fleet.case("workers keep their share although another user's namesakes are in a crash loop", LOGINS, function(fleet)
+		local add_other = add_other_user(fleet)
+		local kept, lost = add(fleet, 1), add(fleet, 2)
+		fleet:wait("even", 24)
+		fleet.sh:ok("veena control pause rebalance test")
+		kill_all(fleet, { add_other(3), add_other(4) })
+		kill_all(fleet, { add_other(3), add_other(4), add(fleet, 3), add(fleet, 4) })
+		local delayed = { add(fleet, 3), add(fleet, 4) }
+		lost:kill()
+		fleet:wait("every shard runs", function() return #kept.shards + count_shards(delayed) == 24 end)
+		assert.is_true(#kept.shards <= 16)
+	end)
+
+	Fleet.case("a worker is still awaited when another user's namesake arrives", LOGINS, function(fleet)
+		local add_other = add_other_user(fleet)
+		kill_all(fleet, start_six(fleet))
+		local namesake = add_other(1)
+		fleet:wait("it has shards", function() return namesake.shards[1] end)
+		assert.equal(6, #namesake.shards) -- All six are awaited, so its share is a seventh.
 	end)
 
 	Fleet.case("a worker has a share only of the topics that it serves", TWO_TOPICS, function(fleet)

@@ -71,7 +71,7 @@ static void let_go(struct fsm_reader *r)
 	r->members = NULL;
 }
 
-static int open_snapshot(struct fsm_reader *r, struct err *e)
+static int renew(struct fsm_reader *r, struct err *e)
 {
 	int rc;
 	if (r->txn)
@@ -87,21 +87,6 @@ static int open_snapshot(struct fsm_reader *r, struct err *e)
 	r->generation = atomic_load(&r->fsm->generation);
 	atomic_store(&r->since_ms, clock_mono_ms());
 	return 0;
-}
-
-/* LMDB writes a commit's meta page before it publishes the commit. A reader that is preempted while it begins can see
- * that page early, and its next transaction would then be a commit older. That one waits for the writer instead. */
-static int renew(struct fsm_reader *r, struct err *e)
-{
-	const raft_index last_index = r->index;
-	const uint64_t last_generation = r->generation;
-	for (int tries = 0;; tries++) {
-		const int rc = open_snapshot(r, e);
-		if (rc || r->index >= last_index || r->generation != last_generation || tries == PARK_TRIES)
-			return rc;
-		store_reset_read(r->txn);
-		nanosleep(&(struct timespec){ .tv_nsec = PARK_SLEEP_NS }, NULL);
-	}
 }
 
 int fsm_read(struct fsm_reader *r, struct store_txn **txn, struct err *e)

@@ -44,10 +44,11 @@ struct store {
 	_Atomic uint64_t copy_since_ms;
 	_Atomic uint64_t used_bytes, file_bytes, limit_bytes, reserve_bytes, page_bytes;
 	_Atomic uint32_t readers;
-	struct store_copy *compaction; /* NULL: none records written keys; apply thread */
-	struct store_usage usage;      /* as of the newest commit; apply thread */
-	uint64_t length;               /* the file is at least as long; 0 = not looked; apply thread */
-	uint64_t written_back;         /* up to here the file was asked to go to the disk; apply thread */
+	_Atomic uint64_t commits_begun; /* see ensure_own_commit */
+	struct store_copy *compaction;  /* NULL: none records written keys; apply thread */
+	struct store_usage usage;       /* as of the newest commit; apply thread */
+	uint64_t length;                /* the file is at least as long; 0 = not looked; apply thread */
+	uint64_t written_back;          /* up to here the file was asked to go to the disk; apply thread */
 };
 
 enum store_position { STORE_OFF_RECORD, STORE_ON_RECORD, STORE_ON_VERIFIED };

@@ -74,14 +74,40 @@ static struct store_txn *txn_new(struct store *s, MDB_txn *txn, bool writes)
 	return t;
 }
 
+/* mdb_txn_renew0 reads the newest transaction id, and then copies that id's meta page without checking it again. The
+ * second commit after that id overwrites the page. A reader that is preempted in between would keep the old id, but see
+ * a page that is half written, or a commit that other readers cannot see yet.
+ *
+ * A commit that was already under way writes the other page. So the transaction is renewed only if another commit has
+ * begun since `commits_begun` was read, and it never waits for the writer. Returns LMDB's code. */
+static int ensure_own_commit(struct store *s, MDB_txn *txn, uint64_t commits_begun)
+{
+	for (;;) {
+		atomic_thread_fence(memory_order_acquire); /* Read the counter after the meta page. */
+		const uint64_t now_begun = atomic_load(&s->commits_begun);
+		if (now_begun == commits_begun)
+			return 0;
+		commits_begun = now_begun;
+		mdb_txn_reset(txn);
+		const int rc = mdb_txn_renew(txn);
+		if (rc)
+			return rc;
+	}
+}
+
 int store_begin_read(struct store *s, struct store_txn **out, struct err *e)
 {
-	MDB_txn *txn;
+	MDB_txn *txn = NULL;
 	if (!s->env)
 		return err_set(e, ERR_CLOSED, "%s: not open", s->path);
+	const uint64_t commits_begun = atomic_load(&s->commits_begun);
 	int rc = mdb_txn_begin(s->env, NULL, MDB_RDONLY, &txn);
-	if (rc)
+	if (rc == 0)
+		rc = ensure_own_commit(s, txn, commits_begun);
+	if (rc) {
+		mdb_txn_abort(txn);
 		return store_fail(e, rc, "%s: cannot begin reading", s->path);
+	}
 	*out = txn_new(s, txn, false);
 	atomic_fetch_add(&s->readers, 1);
 	return 0;
@@ -97,7 +123,10 @@ void store_reset_read(struct store_txn *t)
 int store_renew_read(struct store_txn *t, struct err *e)
 {
 	assert(!t->writes);
+	const uint64_t commits_begun = atomic_load(&t->store->commits_begun);
 	int rc = mdb_txn_renew(t->txn);
+	if (rc == 0)
+		rc = ensure_own_commit(t->store, t->txn, commits_begun);
 	return rc ? store_fail(e, rc, "%s: cannot renew a read transaction", t->store->path) : 0;
 }
 
@@ -190,6 +219,7 @@ int store_commit(struct store_txn *t, struct err *e)
 		return rc;
 	}
 	end_bulk_reads(t);
+	atomic_fetch_add(&s->commits_begun, 1);
 	rc = mdb_txn_commit(t->txn);
 	if (rc) {
 		forget_made_dbs(t);

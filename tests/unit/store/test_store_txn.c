@@ -10,6 +10,7 @@
 #include <cmocka.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <sys/resource.h>
@@ -758,6 +759,74 @@ static void test_readers_see_whole_commits(void **state)
 		assert_int_equal(pthread_join(threads[i], NULL), 0);
 }
 
+/* A signal handler stands in for the scheduler, and holds the reader wherever it happens to be. */
+static sem_t reader_runs, reader_is_held, reader_may_go_on;
+
+static void hold_reader(int)
+{
+	sem_post(&reader_is_held);
+	while (sem_wait(&reader_may_go_on) != 0)
+		;
+}
+
+static void put_txn_id(struct store *s)
+{
+	struct store_txn *t;
+	assert_int_equal(store_begin_write(s, &t, NULL), 0);
+	const uint64_t id = store_txn_id(t);
+	assert_int_equal(store_put(t, STORE_TOPICS, STR_LIT("id"), (struct str){ (const char *)&id, sizeof(id) }), 0);
+	assert_int_equal(store_commit(t, NULL), 0);
+}
+
+/* Returns NULL unless a transaction has seen the data of another commit than its own. */
+static void *read_txn_ids(void *arg)
+{
+	struct racer *r = arg;
+	struct store_txn *t;
+	void *failure = NULL;
+	if (store_begin_read(r->s, &t, NULL) != 0)
+		abort();
+	for (uint64_t last_id = 0; !atomic_load(&r->stop);) {
+		struct str value;
+		store_reset_read(t);
+		if (store_renew_read(t, NULL) != 0 || store_get(t, STORE_TOPICS, STR_LIT("id"), &value) != 0)
+			abort();
+		const uint64_t id = store_txn_id(t);
+		if (memcmp(value.p, &id, sizeof(id)) != 0)
+			failure = r;
+		if (id != last_id)
+			sem_post(&reader_runs);
+		last_id = id;
+	}
+	store_abort(t);
+	return failure;
+}
+
+static void test_a_preempted_reader_sees_the_commit_of_its_id(void **state)
+{
+	struct place *p = *state;
+	struct racer r = { .s = p->s };
+	pthread_t reader;
+	void *failure;
+	assert_int_equal(sem_init(&reader_runs, 0, 0) | sem_init(&reader_is_held, 0, 0), 0);
+	assert_int_equal(sem_init(&reader_may_go_on, 0, 0), 0);
+	assert_int_equal(sigaction(SIGUSR1, &(struct sigaction){ .sa_handler = hold_reader }, NULL), 0);
+	put_txn_id(p->s);
+	assert_int_equal(pthread_create(&reader, NULL, read_txn_ids, &r), 0);
+	for (int i = 0; i < 500; i++) {
+		assert_int_equal(sem_wait(&reader_runs), 0);
+		usleep(50); /* Otherwise the signal would always arrive in the reader's sem_post. */
+		assert_int_equal(pthread_kill(reader, SIGUSR1), 0);
+		assert_int_equal(sem_wait(&reader_is_held), 0);
+		put_txn_id(p->s);
+		put_txn_id(p->s);
+		assert_int_equal(sem_post(&reader_may_go_on), 0);
+	}
+	atomic_store(&r.stop, true);
+	assert_int_equal(pthread_join(reader, &failure), 0);
+	assert_null(failure);
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, place_setup, place_teardown)
 
 int main(void)
@@ -785,6 +854,7 @@ int main(void)
 #endif
 		CASE(test_scratch_leaves_no_file),
 		CASE(test_readers_see_whole_commits),
+		CASE(test_a_preempted_reader_sees_the_commit_of_its_id),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

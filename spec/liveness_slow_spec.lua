@@ -189,3 +189,26 @@ describe("a link that is slow both ways", function()
     assert.same(c:evidence(), veena.cluster(veena.json(veena.describe(c))):evidence())
   end)
 end)
+
+describe("a measure that an earlier release stored without a rule", function()
+  local function rule_of(set_aside)
+    set_aside.count = 1
+    set_aside.age_s = 1
+    local reporter = policy([[return shipped.with{ name = "reporter", decide = function(_, _, evidence)
+      return { demote = { for_s = 60, reason = evidence.set_aside.rule } }
+    end }]])
+    local c = cluster_with({ b2 = { set_aside = set_aside } }, { true })
+    return veena.try(reporter, c, { member = "b2" }).intents[1].reason
+  end
+
+  it("belongs to `crash_loop` if it is short, whatever its reason", function()
+    assert.equal("crash_loop", rule_of{ active = true, for_s = 5, reason = "it keeps crashing" })
+    assert.equal("crash_loop", rule_of{ active = true, for_s = 5, reason = "writes fail while it restarts" })
+  end)
+
+  it("belongs to `slow` if it is long, was lifted, or has a floor of 1", function()
+    assert.equal("slow", rule_of{ active = true, for_s = 600 })
+    assert.equal("slow", rule_of{ lifted = true, for_s = 1 })
+    assert.equal("slow", rule_of{ active = true, for_s = 5, floor = 1 })
+  end)
+end)

@@ -38,15 +38,15 @@ local function add_counts(cluster, member)
   member.leads = counts.leads
 end
 
----A measure that was stored before format 6, or taken by a `review`, has no rule. The built-in rules differed in its
----length, and every release has begun the reasons of the rule `slow` with the same word.
+---A measure that was stored before format 6, or taken by a `review`, has no rule. The rule `crash_loop` sets a broker
+---aside for failover_after_s, and neither ends that early nor lowers its floor. Any other measure counts as `slow`.
 ---@type fun(cluster: table, set_aside: table)
 local function name_measure(cluster, set_aside)
   if set_aside.count == 0 or set_aside.rule then
     return
   end
   local is_short = (set_aside.for_s or 0) <= cluster:setting("failover_after_s")
-  if is_short and not (set_aside.reason or ""):find("^writes ") then
+  if is_short and not set_aside.lifted and set_aside.floor ~= 1 then
     set_aside.rule = "crash_loop"
   else
     set_aside.rule = "slow"

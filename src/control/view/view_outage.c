@@ -233,7 +233,10 @@ const struct view_outage *view_find_outage(const struct cluster_view *v, struct 
 	const struct fsm_worker_names names = fsm_list_worker_names(v->txn, &scratch);
 	const uint32_t *scores = score_present(v, s, names, &scratch);
 	const uint32_t worst_score = find_worst_score(s, scores);
-	list_awaited(v, names, worst_score, &list, &scratch);
+	/* The outage is over once the lost workers' shards have new owners. Otherwise a survivor that restarts cleanly
+	 * would be the first arrival again, for as long as the names are remembered. */
+	if (s->has_orphans)
+		list_awaited(v, names, worst_score, &list, &scratch);
 	const size_t awaited = list.len / sizeof(struct sharer);
 	outage->awaits_workers = awaited > 0;
 	list_present(v, s, scores, worst_score, &list, &scratch);

@@ -47,6 +47,8 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, con
 		fsm_topic_owner(t, p, &o);
 		s->sibling_shards += o.owner.len > 0 && t->partition_count > 1;
 		s->resting_shards += o.owner.len == 0 && fsm_shard_is_blamed(v->txn, t->name, p);
+		if (o.owner.len == 0 && !s->has_orphans)
+			s->has_orphans = fsm_find_expired_owner(v->txn, t->name, p).len > 0;
 	}
 }
 
@@ -55,6 +57,7 @@ static void list_topics(const struct cluster_view *v, struct view_scope *s, stru
 {
 	struct buf names = { 0 };
 	s->shards = s->sibling_shards = s->resting_shards = s->tenants = 0;
+	s->has_orphans = false;
 	for (size_t i = 0; i < s->patterns.count; i++) {
 		struct fsm_served_iter it = { .txn = v->txn, .topics = s->patterns.items[i] };
 		for (struct fsm_topic t; fsm_served_next(&it, &t);) {

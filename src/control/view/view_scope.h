@@ -39,6 +39,7 @@ struct view_scope {
 	uint64_t sibling_shards; /* They have an owner, and their topic has other shards. */
 	uint64_t tenants;        /* a digest of the topics of one shard; 0 without any */
 	uint64_t resting_shards; /* They are blamed and have no owner, and must not keep a worker unready. */
+	bool has_orphans;        /* A shard has had no owner since its worker expired. */
 	struct view_scope *next;
 	struct view_worker *standing;     /* by row */
 	const struct view_outage *outage; /* NULL until view_find_outage has been called */

@@ -222,6 +222,20 @@ describe("after an outage", function()
 		fleet:wait("even", 24, { workers[1] })
 	end)
 
+	Fleet.case("a clean restart of that survivor does not renew the wait", SHORT_LEASES, function(fleet)
+		local workers = start_six(fleet)
+		local survivor = workers[1]
+		for i = 2, 6 do workers[i]:kill() end
+		fleet:wait("even", 24, { survivor })
+		for _ = 1, 2 do
+			survivor:kill()
+			survivor:request("delete", "", nil, 204)
+			survivor = add(fleet, 1)
+			fleet:wait("it has shards", function() return survivor.shards[1] end)
+			assert.equal(24, #survivor.shards)
+		end
+	end)
+
 	Fleet.case("a later one does not wait for the workers that were lost in it #extended", SHORT_LEASES, function(fleet)
 		local workers = start_six(fleet)
 		for i = 3, 6 do workers[i]:kill() end

@@ -20,7 +20,8 @@
 #include "model/commands.h"
 #include "model/entry.h"
 
-#define SWEEP_PARTITIONS 256 /* per call and entry, so that a large topic fits the budget and the entry size */
+#define SWEEP_PARTITIONS 256   /* per call and entry, so that a large topic fits the budget and the entry size */
+#define RECORDED_WAITS_MAX 100 /* per second, or the waits of many tenants would displace all other decisions */
 
 /* ---- one topic ---- */
 
@@ -166,9 +167,11 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, struct view
 		bool go_on = true;
 		if (place_within_limit(p, &record, q, scope, outage, now_ms, &go_on))
 			return go_on && q.count == 1;
-		p->awaits_workers |= outage->awaits_workers;
-		if (outage->awaits_workers)
+		if (outage->awaits_workers) {
+			if (p->outage_waits++ < RECORDED_WAITS_MAX)
+				decision_record_outage_wait(p, t->name);
 			return true;
+		}
 	}
 	for (size_t at = 0; at < q.count; at += SWEEP_PARTITIONS) {
 		struct place_request part = q;

@@ -107,10 +107,10 @@ struct passes {
 	size_t recovery_brokers;      /* registered ones, while partitions are held */
 	uint64_t recovery_arrival_ms; /* when that number last changed */
 	uint64_t next_tick_ms, next_look_ms, next_blame_ms, next_prune_ms, next_sweep_ms, next_plan_ms, planned_ms;
-	bool awaits_workers;      /* A sweep has left shards for workers that may return in a moment. */
-	bool sweep_is_stuck;      /* The last sweep ended with unplaced partitions and no proposal. */
-	bool only_evens_counts;   /* The last plan and the moves in flight have no other goal. */
-	bool was_paused;          /* The rebalance has been paused since its last turn. */
+	uint32_t outage_waits;  /* How often since the last look a sweep has left shards for workers that may return. */
+	bool sweep_is_stuck;    /* The last sweep ended with unplaced partitions and no proposal. */
+	bool only_evens_counts; /* The last plan and the moves in flight have no other goal. */
+	bool was_paused;        /* The rebalance has been paused since its last turn. */
 	raft_index members_seen;  /* version of the members looked at last */
 	raft_index change_seen;   /* newest one of what else policies go by */
 	struct buf receivers;     /* those that could be given partitions then */
@@ -170,6 +170,8 @@ bool pass_held_back(struct passes *p, unsigned type, bool falls_back);
  * that were not proposed by the end are recorded as dropped. */
 void decision_begin(struct passes *p, struct decision_draft *d);
 void decision_end(struct passes *p);
+/* Records that the unplaced shards of the topic wait for lost workers, so that `veena why` can report it. */
+void decision_record_outage_wait(struct passes *p, struct str topic);
 void decision_begin_plan(struct passes *p, const struct plan_result *plan, uint64_t began_ns);
 void decision_begin_drains(struct passes *p, const struct verdict *all, size_t count, uint64_t began_ns);
 /* Records nothing if the policy had nothing to say. */

@@ -248,6 +248,18 @@ describe("after an outage", function()
 		assert.equal(16, #new.shards) -- It shares them with the two, and not with all six.
 	end)
 
+	Fleet.case("`veena why` names the wait of the remaining shards", SHORT_LEASES, function(fleet)
+		kill_all(fleet, start_six(fleet))
+		local first = add(fleet, 1)
+		fleet:wait("it has shards", function() return first.shards[1] end)
+		local waiting = 0
+		while first.running["jobs/" .. waiting] do waiting = waiting + 1 end
+		local function why() return fleet.sh:ok("veena why jobs/" .. waiting) end
+		fleet:wait("the wait is named", function() return why():find("return%s+from%s+an%s+outage"), why() end)
+		fleet:wait("even", 24, { first })
+		assert.not_matches("outage", why())
+	end)
+
 	Fleet.case("a shard names the worker that failed, until it moves again", SHORT_LEASES, function(fleet)
 		local lost, kept = add(fleet, 1), add(fleet, 2)
 		fleet:wait("even", 24)

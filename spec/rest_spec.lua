@@ -9,9 +9,9 @@ local plain_search = dofile("spec/rest/plain_search.lua")
 
 local FIRST, LAST = (os.getenv("REST_SEEDS") or "1-8"):match("^(%d+)%-(%d+)$")
 local HOUR_S = 3600
--- A fleet is at rest after this many reports without a change. That is longer than the engine's wait for steady
--- averages, and than the first pauses between its rounds.
-local QUIET_REPORTS = 66
+-- A fleet is at rest after this long without a change. That is longer than the engine's wait for steady averages, than
+-- its wait for a slight imbalance, and than the first pauses between its rounds.
+local QUIET_S = 33 * 60
 local NOISE = 0.1
 
 ---Returns the report of the hour after the fleet has come to rest, and the cluster at its end. A disturbed fleet has
@@ -24,8 +24,7 @@ local function watch_rest(fleet, noise, is_disturbed)
     fleets.disturb(fleet)
   end
   local members = veena.brokers(veena.cluster(fleet.description), fleet.options)
-  local quiet_s = QUIET_REPORTS * fleet.options.report_s
-  local report = members:settle(policies, { quiet_s = quiet_s, limit_s = 4 * HOUR_S })
+  local report = members:settle(policies, { quiet_s = QUIET_S, limit_s = 4 * HOUR_S })
   assert(report.converged, ("no rest after %d moves: %s"):format(#report.moves, report.reason))
   if is_disturbed then
     members:after{ leader = "n2" }
@@ -78,9 +77,15 @@ describe("a fleet with steady loads", function()
     ["does not let a slight imbalance hold up that of a second metric, or leave a gap at the tolerance"] = 124,
     ["does not even out the counts whenever noise permits it for a few minutes"] = 150,
     ["does not even out a second metric whenever the noise of the first permits it"] = 116,
+    ["does not follow the young averages of a new Raft leader with a second metric"] = 994,
+    ["corrects a lasting gap whose swings look like a new imbalance each time"] = 302,
+    ["does not shed tiny shards beside a hot one whenever its average dips"] = 430,
   } do
     it(name, function()
-      assert.equal("", describe_moves(watch_rest(fleets.draw(seed), NOISE, true).moves))
+      local fleet = fleets.draw(seed)
+      local hour, c = watch_rest(fleet, NOISE, true)
+      assert.equal("", describe_moves(hour.moves))
+      assert.is_nil(plain_search.find_move(fleet, c, NOISE))
     end)
   end
 

@@ -96,6 +96,34 @@ describe("workers that are balanced by cpu", function()
     end
   end)
 
+  it("correct a doubled load within ten minutes after a long rest with bursts", function()
+    local workers, loads = start({ seed = 2, noise = 0.1, burst = 2, warm_up = 2 }, 0.5)
+    workers:run(BY_CPU, 3100)
+    heat(workers, loads, "w1", 2)
+    workers:run(BY_CPU, 600)
+    assert(find_gap(workers) < 0.2, find_gap(workers))
+  end)
+
+  it("do not chase bursts during a round", function()
+    local fleet = dofile("spec/rest/fleets.lua").draw(302) -- A few of its 123 shards have most of the load.
+    fleet.options.noise = 0.1
+    fleet.options.burst = 2
+    local workers = veena.brokers(veena.cluster(fleet.description), fleet.options)
+    local moves = #workers:run({ rebalance = veena.shipped("rebalance", fleet.params) }, HOUR_S / 2).moves
+    assert(moves < 90, moves)
+  end)
+
+  it("rest although their reports vary by far more than the tolerance", function()
+    local d = dice.new(2 << 24)
+    local loads = {}
+    for i = 1, 12 do
+      loads[i] = math.exp(0.4 * d:normal())
+    end
+    local workers = veena.brokers(veena.cluster(describe_group(loads)), { seed = 2, noise = 0.6, report_s = 30 })
+    workers:run(BY_CPU, HOUR_S)
+    assert.same({}, workers:run(BY_CPU, 4 * HOUR_S).moves)
+  end)
+
   it("wait longer for a slight imbalance", function()
     local workers, loads = start{ noise = 0.01 }
     heat(workers, loads, "w1", 1.2)
@@ -241,6 +269,20 @@ describe("brokers", function()
     brokers:run(policies, 900)
     assert.same({}, brokers:run(policies, 2 * HOUR_S).moves)
     assert.is_not_nil(brokers:next_copy_s())
+  end)
+
+  it("do not chase the bursts of a few uneven partitions during such a copy either", function()
+    local d = dice.new(1 << 24)
+    local loads = {}
+    for i = 1, 30 do
+      loads[i] = { bytes = i == 30 and 1e12 or 1e8, rate = 1000 * math.exp(0.5 * d:normal()) }
+    end
+    local policies = { rebalance = veena.shipped("rebalance", { metric = "rate" }) }
+    local brokers = start_brokers(5, 1, loads, { seed = 1, noise = 0.1, burst = 3, copy_rate = 50e6 })
+    brokers:run(policies, HOUR_S)
+    brokers:after{ draining = { brokers.cluster:assignment("t", 29).owner_id } }
+    brokers:run(policies, 900)
+    assert.same({}, brokers:run(policies, 2 * HOUR_S).moves)
   end)
 
   it("do not chase bursts from one batch of slow copies to the next", function()

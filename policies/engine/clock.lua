@@ -42,7 +42,7 @@ end
 function clock.is_balancing(plan)
   local round = plan.round
   local is_active = round.memory.is_open == 1 and not round.is_suspended
-  return is_active and plan.slots.moving > 0 or round.is_review or clock.has_just_moved(plan, plan.survey)
+  return is_active and plan.slots.moving > 0 or clock.has_just_moved(plan, plan.survey)
 end
 
 ---This includes an event just before the election, for which the rebalance may still have been under way.

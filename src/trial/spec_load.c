@@ -352,9 +352,12 @@ static LUA_JUMPS enum fsm_load_outcome store_report(lua_State *L, struct spec_cl
 	struct fsm_stats stats;
 	if (!parse_numbers(L, record, "stats", &stats))
 		return FSM_LOAD_DROPPED;
+	struct fsm_topic t;
+	const bool is_shard = p && fsm_get_topic(c->view.txn, p->topic, &t) == 0 && t.stateless;
 	if (p)
 		fsm_load_set_reporter(&stats, p->owner.owner);
-	return fsm_load_report(c->view.reports, key, &stats, c->view.reports_ms, (int64_t)c->view.now_s);
+	return fsm_load_report(c->view.reports, key, is_shard ? p->topic : FSM_BROKERS, &stats, c->view.reports_ms,
+	                       (int64_t)c->view.now_s);
 }
 
 static LUA_JUMPS void store_partition_report(lua_State *L, struct spec_cluster *c, int record,

@@ -9,9 +9,9 @@
 --     so that it restarts no other. With tenants, the counts always wait for a round.
 --   * Otherwise a round starts once an imbalance has lasted for balance_after_s, or longer if it is slight, and a pause
 --     has passed since the last such round. That pause doubles each time, until the fleet has been calm for an hour.
---     After two such rounds, a rate needs twice its tolerance for three hours.
---   * A round ends when it has nothing left to do, or when it has made about one move for each replica. One for a rate
---     first *reviews* its result by averages that have caught up, or it could leave a gap just at the tolerance.
+--   * A fleet *rests* after half an hour without a move. What noise could explain must then last for an hour.
+--   * The averages cover the time since the imbalance began, until its round ends. So the round does not chase bursts.
+--   * A round ends when it has nothing left to do, or when it has made about one move for each replica.
 --   * Noise cannot change counts without load reports, or a goal's preference. Those use up the last round's moves
 --     at any time.
 --
@@ -37,26 +37,24 @@ local rounds = {}
 ---@field standing number it rises when a worker that was held back may get shards again
 ---@field is_open number
 ---@field is_idle number it is open only to wait for reports
----@field covers_load number the position of the one goal for a load that may move; 1 for all of them
+---@field covers_load number the goals for a load may move
 ---@field is_lasting number no event has started the round
 ---@field left number the moves that it may still make
 ---@field planned number the moves that the last pass has planned for it
 ---@field active_at number when the round last had something to do, or until when it expects to
----@field review_at number when the averages will have caught up with the change that started it
 ---@field ended_at number when a round without an event last had something to do
 ---@field pause_s number the least time from then until the next one
----@field repeated_at number when a round for a rate last followed another round within an hour
+---@field began_at number when the imbalance began that the round corrects, or else the round itself
 ---@field since number when the imbalance began that waits for a round
 ---@field wait_s number how long it has to last
 ---@field goal number the position of the goal that has found it
 ---@field from number the index of its fuller member
 ---@field to number that of its emptier one
 ---@field peak number the widest gap between those two so far
----@field doubted number the position of the first goal whose clear imbalance has passed by itself since the last round
+---@field first_gap number their gap at its beginning
 
 ---@class engine.Round
 ---@field memory engine.RoundMemory
----@field is_review? boolean this pass goes on with the balance, down to half of the tolerance
 ---@field is_suspended? boolean the round only waits for its last copies, after which some searches have yet to run
 ---@field is_waiting? boolean the changes of the current step have to wait
 ---@field has_run? boolean a step of the balance has run in this pass
@@ -69,6 +67,7 @@ local rounds = {}
 ---@class engine.Wish
 ---@field goal engine.Goal
 ---@field move? engine.Move its first change; nil if the policy's rules have held them all
+---@field gain? number by how much its changes would narrow the gap of that move; nil if they have filled the slots
 
 local HOUR_S <const> = 3600
 -- An average remembers a burst for minutes after its end, but the gap then keeps shrinking. So an imbalance has lasted
@@ -89,21 +88,18 @@ end
 local function open(plan, covers_load, is_lasting)
   local memory = plan.round.memory
   local waiting = memory.since > 0 and plan.goals[memory.goal]
+  memory.began_at = waiting and memory.since or clock.stamp(plan)
   memory.is_open = 1
   memory.is_idle = 0
   memory.covers_load = covers_load
   memory.is_lasting = is_lasting and 1 or 0
   memory.left = fleet.count_replicas(plan) + #plan.members
   memory.active_at = clock.stamp(plan)
-  if covers_load == 0 then
-    memory.review_at = 0
-  elseif waiting and waiting.find_gap and waiting.metric ~= "bytes" then -- The averages lag, so more moves will follow.
-    memory.review_at = memory.active_at + plan.options.average_s
+  if covers_load > 0 and waiting and waiting.find_gap and waiting.metric ~= "bytes" then
+    memory.active_at = memory.active_at + plan.options.average_s -- The averages lag, so more moves will follow.
   end
-  memory.active_at = math.max(memory.active_at, memory.review_at)
   if covers_load > 0 or is_lasting then
     memory.since = 0
-    memory.doubted = 0
   end
 end
 
@@ -119,13 +115,9 @@ local function open_lasting(plan)
   if memory.since - memory.ended_at >= HOUR_S then
     memory.pause_s = 0
   end
-  local loads = memory.pause_s == 0 and 1 or memory.goal -- Loads that keep needing rounds may be undoing each other.
   memory.pause_s = math.min(HOUR_S, math.max(2 * memory.pause_s, plan.options.balance_after_s))
   local goal = plan.goals[memory.goal]
-  open(plan, goal and goal.find_gap and loads or 0, true)
-  if memory.review_at > 0 and memory.pause_s > plan.options.balance_after_s then
-    memory.repeated_at = clock.stamp(plan)
-  end
+  open(plan, goal and goal.find_gap and 1 or 0, true)
 end
 
 ---The round ended with the last Raft leader, but the stored state shows whether there was one.
@@ -144,8 +136,8 @@ end
 ---@type fun(plan: engine.Plan)
 function rounds.begin(plan)
   local memory = { digest = 0, tenants = 0, replicas = 0, eligible = 0, is_open = 0, is_idle = 0, covers_load = 0,
-    is_lasting = 0, left = 0, planned = 0, active_at = 0, review_at = 0, ended_at = 0, pause_s = 0, since = 0,
-    wait_s = 0, goal = 0, from = 0, to = 0, peak = 0, doubted = 0, standing = 0, repeated_at = 0 }
+    is_lasting = 0, left = 0, planned = 0, active_at = 0, ended_at = 0, pause_s = 0, since = 0,
+    wait_s = 0, goal = 0, from = 0, to = 0, peak = 0, first_gap = 0, standing = 0, began_at = 0 }
   local is_known, started, digest, tenants, shards, standing = plan.cluster:engine_round(memory, plan.options)
   plan.round = { memory = memory, step = {}, holds = 0, wishes = {} }
   memory.left = math.max(0, memory.left - math.min(memory.planned, started))
@@ -171,10 +163,6 @@ function rounds.begin(plan)
   elseif has_other_counts and (memory.is_open == 0 or is_suspended) then
     open(plan, 0, false)
   end
-  if memory.review_at > 0 and not clock.is_before(plan, memory.review_at) then
-    memory.review_at = 0
-    plan.round.is_review = memory.is_open == 1
-  end
   plan.round.is_suspended = is_suspended and memory.is_idle == 1
   if plan.round.is_suspended and memory.is_lasting == 0 then
     memory.covers_load = 0 -- No imbalance has lasted, so it would resume with whatever burst the averages hold by then.
@@ -192,15 +180,17 @@ function rounds.is_long(plan)
   return plan.round.memory.left < 2 / 3 * plan.round.memory.replicas
 end
 
----Returns the factor of the tolerance at which a rate starts the next round. If its rounds keep following each other,
----the averages are probably too rough for the tolerance, and each round has copied their errors into the fleet.
----@type fun(plan: engine.Plan, metric: string): number
-function rounds.scale_tolerance(plan, metric)
+---Returns the period that the averages should cover until the next pass.
+---@type fun(plan: engine.Plan): number
+function rounds.find_period(plan)
   local memory = plan.round.memory
-  if memory.is_open == 0 and metric ~= "bytes" and clock.is_recent(plan, memory.repeated_at, 3 * HOUR_S) then
-    return 2
+  local age_s = 0.0
+  if memory.is_open == 1 and memory.covers_load > 0 then
+    age_s = clock.stamp(plan) - memory.began_at
+  elseif memory.since > 0 and memory.wait_s < HOUR_S then -- A real change must not be seen late for a whole hour.
+    age_s = clock.stamp(plan) - memory.since
   end
-  return 1
+  return math.max(plan.options.average_s, math.min(age_s, CLEAR * plan.options.average_s))
 end
 
 -- ---- the steps ----
@@ -216,10 +206,8 @@ local function must_wait(plan, goal)
   local memory = plan.round.memory
   local is_closed = memory.is_open == 0 or plan.round.is_suspended == true
   if goal.find_gap then
-    local is_covered = memory.covers_load == plan.positions[goal] or memory.covers_load == 1
-      and (memory.is_lasting == 1 or plan.options.balance_after_s == 0
-        or not sums.is_young(plan, assert(goal.metric)))
-    return is_closed or not is_covered
+    local has_waited = memory.is_lasting == 1 or plan.options.balance_after_s == 0
+    return is_closed or memory.covers_load == 0 or not has_waited and sums.is_young(plan, assert(goal.metric))
   elseif goal.balances and (depends_on_load(plan) or memory.tenants > 0) then
     return is_closed
   end
@@ -265,6 +253,16 @@ local function undo(plan, move)
   outcome.postpone(plan, move.p, plan.cause.kind, obstacles.ROUND)
 end
 
+---Returns the gap between two members and its tolerance. Both are 0 for a goal without a load.
+---@type fun(plan: engine.Plan, goal: engine.Goal, from: engine.Member?, to: engine.Member?): number, number
+local function find_gap(plan, goal, from, to)
+  if goal.find_gap and from and to and plan.pool_of[to.pool] then
+    local gap, tolerance = goal.find_gap(from, to)
+    return math.max(0, gap), tolerance
+  end
+  return 0, 0
+end
+
 ---@type fun(plan: engine.Plan)
 function rounds.end_step(plan)
   local round = plan.round
@@ -277,12 +275,15 @@ function rounds.end_step(plan)
     round.is_busy = round.is_busy or has_wish
     round.memory.planned = round.memory.planned + #moves
   elseif has_wish then
-    local first = round.wishes[1]
-    if plan.goal.find_gap or not (first and first.goal.find_gap) then -- An uneven load also lets the counts move.
-      table.insert(round.wishes, { goal = plan.goal, move = moves[1] })
-    end
+    local move = moves[1]
+    local after = move and slots.free(plan) > 0 and find_gap(plan, plan.goal, move.from, move.to)
     for i = #moves, 1, -1 do
       undo(plan, moves[i])
+    end
+    local gain = after and find_gap(plan, plan.goal, move.from, move.to) - after or nil
+    local first = round.wishes[1]
+    if plan.goal.find_gap or not (first and first.goal.find_gap) then -- An uneven load also lets the counts move.
+      table.insert(round.wishes, { goal = plan.goal, move = move, gain = gain })
     end
   end
   round.is_waiting = nil
@@ -300,25 +301,30 @@ local function follows_varying_rate(plan, wish)
   return false
 end
 
----Returns the gap between two members, which is 0 for a goal without a load, and how long the wish has to last.
+---Unlike the memory, the time of the last move outlasts an election.
+---@type fun(plan: engine.Plan): boolean
+local function is_resting(plan)
+  local moved_at = model.totals(plan).moved_at or 0
+  return moved_at > 0 and plan.round.memory.is_open == 0 and not clock.is_recent(plan, moved_at, HOUR_S / 2)
+end
+
+---Returns how long the wish has to last. It changes in steps, so that the reason of a plan stays the same for a while.
 ---
----A goal moves only as far as the earlier loads permit. If their noise has made its wish come and go, a wide gap
----proves nothing. Uneven counts then wait longest, because they do no harm under an even load.
----@type fun(plan: engine.Plan, wish: engine.Wish, from: engine.Member?, to: engine.Member?): number, number
-local function measure(plan, wish, from, to)
+---Noise could explain a wish that would hardly narrow its gap. It could also explain that of a later goal, which moves
+---only as far as the earlier loads permit. It does not explain a gap that has grown since `first_gap`.
+---@type fun(plan: engine.Plan, wish: engine.Wish, gap: number, tolerance: number, first_gap: number): number
+local function find_wait(plan, wish, gap, tolerance, first_gap)
   local wait_s = plan.options.balance_after_s
-  local doubted = plan.round.memory.doubted
-  local is_doubted = doubted > 0 and doubted <= plan.positions[wish.goal] and follows_varying_rate(plan, wish)
-  if not (wish.goal.find_gap and from and to and plan.pool_of[to.pool]) then
-    return 0, math.max(wait_s, is_doubted and HOUR_S or 0)
+  local is_doubtful = follows_varying_rate(plan, wish)
+  if wish.move and tolerance > 0 and sums.varies(wish.move.p, wish.goal.metric) then
+    local factor = math.max(1, CLEAR * tolerance / math.max(gap, tolerance))
+    wait_s = wait_s * math.ceil(2 * factor) / 2
+    is_doubtful = is_doubtful or math.min(gap - tolerance, wish.gain or gap) < tolerance / 2
   end
-  local gap, tolerance = wish.goal.find_gap(from, to)
-  if is_doubted then
-    wait_s = CLEAR * wait_s
-  elseif wish.move and tolerance > 0 and gap < CLEAR * tolerance and sums.varies(wish.move.p, wish.goal.metric) then
-    wait_s = math.ceil(wait_s * CLEAR * tolerance / math.max(gap, tolerance))
+  if is_doubtful and STEADY * gap <= first_gap and is_resting(plan) then
+    return math.max(wait_s, HOUR_S)
   end
-  return math.max(0, gap), wait_s
+  return wait_s
 end
 
 ---@type fun(plan: engine.Plan): boolean
@@ -326,33 +332,37 @@ local function has_lasted(plan)
   local memory = plan.round.memory
   for _, wish in ipairs(plan.round.wishes) do
     if plan.positions[wish.goal] == memory.goal then
-      local gap, wait_s = measure(plan, wish, plan.members[memory.from], plan.members[memory.to])
+      local gap, tolerance = find_gap(plan, wish.goal, plan.members[memory.from], plan.members[memory.to])
+      local wait_s = find_wait(plan, wish, gap, tolerance, memory.first_gap)
+      if memory.wait_s >= HOUR_S and wait_s < HOUR_S then -- One burst must not cut the hour short.
+        memory.since = clock.now(plan)
+      end
       memory.peak = math.max(memory.peak, gap)
-      memory.wait_s = math.min(memory.wait_s, wait_s)
+      memory.wait_s = wait_s
       return gap >= STEADY * memory.peak
     end
-  end
-  local was_clear = memory.wait_s == plan.options.balance_after_s
-  if was_clear and (memory.doubted == 0 or memory.goal < memory.doubted) then
-    memory.doubted = memory.goal
   end
   return false
 end
 
----Begins to time the wish, unless an imbalance is timed whose round comes sooner.
+---Begins to time the wish, unless an imbalance is timed whose round comes sooner. A gap that merely swings is no new
+---imbalance, or each swing would put the round off.
 ---@type fun(plan: engine.Plan, wish: engine.Wish)
 local function watch(plan, wish)
   local memory = plan.round.memory
   local from = wish.move and wish.move.from
   local to = wish.move and wish.move.to
-  local gap, wait_s = measure(plan, wish, from, to)
-  if memory.since == 0 or clock.now(plan) + wait_s < memory.since + memory.wait_s then
+  local gap, tolerance = find_gap(plan, wish.goal, from, to)
+  local wait_s = find_wait(plan, wish, gap, tolerance, gap)
+  local is_new = plan.positions[wish.goal] ~= memory.goal or STEADY * gap > memory.peak
+  if memory.since == 0 or is_new and clock.now(plan) + wait_s < memory.since + memory.wait_s then
     memory.since = clock.now(plan)
     memory.wait_s = wait_s
     memory.goal = plan.positions[wish.goal]
     memory.from = from and from.index or 0
     memory.to = to and to.index or 0
     memory.peak = gap
+    memory.first_gap = gap
   end
 end
 

@@ -73,9 +73,6 @@ local function pick_after_load(plan, field, query)
   local from = query.from
   local to = query.to
   local limit = plan.load_limit(from, to)
-  if not clock.is_balancing(plan) then -- A partition that only just fits is not worth ending a rest.
-    limit = math.max(0, limit - plan.pool_of[to.pool].mean * plan.options.tolerance / 4 * math.min(from.size, to.size))
-  end
   if from.lightest > limit or (to[field] + 0.5) / to.size > from[field] / from.size then
     budget.charge(plan.budget, 60)
     query.obstacle = obstacles.LOAD

@@ -8,6 +8,7 @@
 local clock = require "engine.clock"
 local fleet = require "engine.read.fleet"
 local obstacles = require "engine.report.obstacles"
+local rounds = require "engine.admit.rounds"
 
 local report = {}
 
@@ -419,7 +420,7 @@ function report.finish(plan, unexamined)
   end
   plan.cluster:outcome{ state = state, reason = reason, summary = summary, obstacles = list_obstacles(notes, words),
     planned_by = plan.outcome.planned_by, queue = describe_queue(plan, words), is_final = is_final(plan, state),
-    round = plan.round.memory, average_s = plan.options.average_s, only_evens_counts = only_evens_counts(plan) }
+    round = plan.round.memory, average_s = rounds.find_period(plan), only_evens_counts = only_evens_counts(plan) }
   return reason
 end
 

@@ -39,9 +39,8 @@ local exchanges = {}
 ---@field value number
 ---@field load number
 
-local PARTNERS = 16  -- members to read for one that is out of line
-local GAIN = 0.2     -- An exchange must close this fraction of the gap.
-local CONTRAST = 0.1 -- Partitions that differ by less than this fraction may differ only by noise.
+local PARTNERS = 16 -- members to read for one that is out of line
+local GAIN = 0.2    -- An exchange must close this fraction of the gap.
 
 local SIZES = obstacles.SIZES
 
@@ -70,11 +69,10 @@ end
 local function list_exchanges(plan, measure, from, to, given, taken)
   local field = measure.field
   local scale = measure.scale
-  local is_active = measure.is_active()
   local gap = from[field] / from[scale] - to[field] / to[scale]
   local effect = 1 / from[scale] + 1 / to[scale] -- by how much one unit narrows the gap
   local ideal = gap / effect
-  local most = (2 * gap - (is_active and 0 or measure.tolerance)) / effect
+  local most = (2 * gap - (measure.is_active() and 0 or measure.tolerance)) / effect
   if plan.plans_transfers then
     most = math.min(most, gap * to[scale]) -- A later goal would reverse a transfer that raises the higher level.
   end
@@ -102,9 +100,8 @@ local function list_exchanges(plan, measure, from, to, given, taken)
         local b = taken[i]
         local net = a.value - b.value
         local gain = ideal - math.abs(net - ideal)
-        local is_useful = gain >= least_gain and gain > 0 and net <= most and (is_active or net >= CONTRAST * a.value)
         looks = looks + 1
-        if not is_useful then
+        if gain < least_gain or gain <= 0 or net > most then
           break
         end
         local shifted = a.load - b.load

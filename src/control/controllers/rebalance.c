@@ -214,8 +214,7 @@ static void run_plan(struct passes *p, struct view_scope *scope, struct backlog_
 	}
 	backlog_note_plan(p, queue, &plan);
 	const struct view_outcome outcome = plan.outcome; /* The first shards may replace the plan. */
-	if (lv->view.reports)
-		fsm_reports_set_average_s(lv->view.reports, outcome.average_s);
+	view_set_period(&lv->view, outcome.average_s);
 	if (scope) {
 		add_first_shards(p, &plan);
 		const size_t wanted = plan.count;

@@ -8,6 +8,7 @@
 #include "control/view/view_scope.h"
 #include "control/view/view_show.h"
 #include "fsm/changes/changes.h"
+#include "fsm/reports/load.h"
 #include "fsm/workers/failures.h"
 #include "sandbox/lua_value.h"
 
@@ -48,6 +49,13 @@ void view_put_round(const struct cluster_view *v, struct view_round *round)
 	for (size_t i = 0; v->reports && i < names.count; i++)
 		(void)fsm_reports_put(v->reports, fsm_member_key(FSM_REPORT_ROUND, names.items[i]), round,
 		                      sizeof(*round), v->reports_ms);
+}
+
+void view_set_period(const struct cluster_view *v, double seconds)
+{
+	const struct str_list names = list_names(v);
+	for (size_t i = 0; v->reports && i < names.count; i++)
+		fsm_load_set_period(v->reports, names.items[i], seconds, v->reports_ms);
 }
 
 bool view_add_round_number(struct view_round_numbers *numbers, const char *name, double value)

@@ -34,6 +34,7 @@ struct view_round {
 /* Returns false, and an empty round, if this Raft leader has none for the view's fleet. */
 bool view_get_round(const struct cluster_view *v, struct view_round *out);
 void view_put_round(const struct cluster_view *v, struct view_round *round);
+void view_set_period(const struct cluster_view *v, double seconds); /* that the fleet's means cover */
 /* Returns false if there is no space for the number or its name, or if it is negative or too large. */
 bool view_add_round_number(struct view_round_numbers *numbers, const char *name, double value);
 /* Reads the value on top of the stack. Returns false unless it is a table of such numbers. */

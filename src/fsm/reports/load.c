@@ -33,6 +33,18 @@ static bool is_size(const struct fsm_stat *s)
 	return str_is(name, "bytes") || str_is(name, "capacity");
 }
 
+void fsm_load_set_period(struct fsm_reports *r, struct str fleet, double seconds, int64_t now_ms)
+{
+	(void)fsm_reports_put(r, fsm_member_key(FSM_REPORT_PERIOD, fleet), &seconds, sizeof(seconds), now_ms);
+}
+
+/* Returns 0 until the fleet's first pass. */
+static double get_period(struct fsm_reports *r, struct str fleet, int64_t now_ms)
+{
+	double seconds;
+	return fsm_reports_get(r, fsm_member_key(FSM_REPORT_PERIOD, fleet), &seconds, now_ms) >= 0 ? seconds : 0;
+}
+
 /* A report counts by the time that it covers. A young mean is that of all its reports, or the first would dominate. */
 static void smooth(struct fsm_stat *s, const struct fsm_stat *last, int64_t since_last_ms, double average_s)
 {
@@ -185,10 +197,11 @@ static void update_ledger(struct fsm_reports *r, uint64_t member, fsm_report_upd
 	fsm_reports_update(r, (struct fsm_report_key){ FSM_REPORT_DISK, 0, member }, sizeof(struct ledger), fn, e);
 }
 
-enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s,
-                                      int64_t now_ms, int64_t now_s)
+enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct str fleet,
+                                      struct fsm_stats *s, int64_t now_ms, int64_t now_s)
 {
 	struct fsm_stats last;
+	const double average_s = get_period(r, fleet, now_ms);
 	if (fsm_stats_get(r, key, &last, now_ms))
 		continue_warm_up(s, &last);
 	else
@@ -200,7 +213,7 @@ enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_k
 		if (s->warm_up_ms > 0)
 			keep_mean(stat, before);
 		else
-			smooth(stat, before, last.age_ms, fsm_reports_get_average_s(r));
+			smooth(stat, before, last.age_ms, average_s);
 	}
 	const struct fsm_stat *bytes = fsm_stats_find(s, STR_LIT("bytes"));
 	const struct fsm_stat *capacity = fsm_stats_find(s, STR_LIT("capacity"));

@@ -24,9 +24,14 @@ struct fsm_disk {
 
 enum fsm_load_outcome { FSM_LOAD_DROPPED, FSM_LOAD_STORED, FSM_LOAD_FIRST_SIZE };
 
+/* The rebalance policy chooses, in each pass, the period that the means of its fleet cover. A group of workers has it
+ * under the name of each of its topics. The brokers, and every member's own numbers, have it under this name. */
+#define FSM_BROKERS STR_LIT("")
+void fsm_load_set_period(struct fsm_reports *r, struct str fleet, double seconds, int64_t now_ms);
+
 /* Store a broker's report about itself or a partition, and set each `mean` in it. A full table drops it. */
-enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s,
-                                      int64_t now_ms, int64_t now_s);
+enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct str fleet,
+                                      struct fsm_stats *s, int64_t now_ms, int64_t now_s);
 /* Name the owner in a partition's report before storing it. The first report of another owner begins a warm-up, during
  * which the means stay as they were. */
 void fsm_load_set_reporter(struct fsm_stats *s, struct str member);

@@ -29,7 +29,6 @@ struct fsm_reports {
 	uint64_t changes;
 	atomic_bool had_load;
 	_Atomic uint64_t first_count;
-	_Atomic double average_s;
 };
 
 uint64_t fsm_topic_key_of(struct str name, struct str id)
@@ -84,7 +83,7 @@ static void resize(struct fsm_reports *r, size_t bucket_count)
 
 static void note_change(struct fsm_reports *r, struct fsm_report_key key)
 {
-	r->changes += key.kind != FSM_REPORT_ROUND;
+	r->changes += key.kind != FSM_REPORT_ROUND && key.kind != FSM_REPORT_PERIOD;
 	if (key.kind != FSM_REPORT_PARTITION_STATS)
 		return;
 	r->topic_versions[key.subject % TOPIC_VERSIONS]++;
@@ -157,7 +156,6 @@ struct fsm_reports *fsm_reports_copy(struct fsm_reports *from)
 	struct fsm_reports *r = fsm_reports_new(SIZE_MAX);
 	if (!from)
 		return r;
-	fsm_reports_set_average_s(r, fsm_reports_get_average_s(from));
 	pthread_mutex_lock(&from->lock);
 	resize(r, from->bucket_count);
 	for (size_t i = 0; i < from->bucket_count; i++) {
@@ -280,14 +278,4 @@ uint64_t fsm_reports_count_first(struct fsm_reports *r)
 bool fsm_reports_ever_had_load(struct fsm_reports *r)
 {
 	return r && atomic_load_explicit(&r->had_load, memory_order_relaxed);
-}
-
-void fsm_reports_set_average_s(struct fsm_reports *r, double seconds)
-{
-	atomic_store_explicit(&r->average_s, seconds, memory_order_relaxed);
-}
-
-double fsm_reports_get_average_s(struct fsm_reports *r)
-{
-	return atomic_load_explicit(&r->average_s, memory_order_relaxed);
 }

@@ -32,6 +32,7 @@ enum fsm_report_kind {
 	FSM_REPORT_CHURN_ALARM,  /* one for the cluster: struct fsm_churn_alarm */
 	FSM_REPORT_KEPT_OUT,     /* struct fsm_kept_out */
 	FSM_REPORT_ROUND,        /* struct view_round, of the brokers or of a stateless topic */
+	FSM_REPORT_PERIOD,       /* what the means of such a fleet cover; see load.h */
 	/* Only the test kit stores these, since its clusters have neither brokers nor a past. */
 	FSM_REPORT_MEMBER_HISTORY,
 	FSM_REPORT_PARTITION_HISTORY,
@@ -77,13 +78,11 @@ int64_t fsm_reports_get(struct fsm_reports *r, struct fsm_report_key key, void *
 uint64_t fsm_reports_topic_version(struct fsm_reports *r, uint64_t topic_key);
 /* How many times a partition without statistics has got some. `r` may be NULL. */
 uint64_t fsm_reports_count_first(struct fsm_reports *r);
-/* Returns a number that changes whenever any value but a round does. Expiry need not change it. `r` may be NULL.
+/* Returns a number that changes whenever any value but a round or a period does. Expiry need not change it. `r` may be
+ * NULL.
  */
 uint64_t fsm_reports_count_changes(struct fsm_reports *r);
 bool fsm_reports_ever_had_load(struct fsm_reports *r); /* of any partition; `r` may be NULL */
-/* The period that the means cover. The rebalance policy chooses it, and it is 0 until then. */
-void fsm_reports_set_average_s(struct fsm_reports *r, double seconds);
-double fsm_reports_get_average_s(struct fsm_reports *r);
 
 /* ---- move progress ---- */
 

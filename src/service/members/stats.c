@@ -69,7 +69,8 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 	return !r->stats.p || validate_stats(r->stats, "stats", a);
 }
 
-static enum fsm_load_outcome store_stats(struct svc_task *t, struct fsm_report_key key, struct str json)
+static enum fsm_load_outcome store_stats(struct svc_task *t, struct fsm_report_key key, struct str fleet,
+                                         struct str json)
 {
 	struct fsm_stats stats;
 
@@ -77,7 +78,7 @@ static enum fsm_load_outcome store_stats(struct svc_task *t, struct fsm_report_k
 		return FSM_LOAD_DROPPED;
 	if (key.kind == FSM_REPORT_PARTITION_STATS)
 		fsm_load_set_reporter(&stats, t->rq.member_id);
-	return fsm_load_report(t->svc->shared->reports, key, &stats, (int64_t)clock_mono_ms(),
+	return fsm_load_report(t->svc->shared->reports, key, fleet, &stats, (int64_t)clock_mono_ms(),
 	                       (int64_t)(clock_wall_ms() / 1000));
 }
 
@@ -106,7 +107,8 @@ static int store_item(struct svc_task *t, struct store_txn *txn, const struct st
 	fsm_topic_owner(&topic, item->partition, &o);
 	if (!str_eq(o.owner, t->rq.member_id) || key.subject != fsm_topic_key_of(item->topic, item->topic_id))
 		return 0;
-	const enum fsm_load_outcome outcome = store_stats(t, key, item->stats);
+	const enum fsm_load_outcome outcome =
+	    store_stats(t, key, topic.stateless ? item->topic : FSM_BROKERS, item->stats);
 	struct fsm_history h;
 
 	*accepted += outcome != FSM_LOAD_DROPPED;
@@ -144,7 +146,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 		return SVC_VERDICT_UNCHANGED;      /* The next check stores the report. */
 	fsm_reader_verify(&t->svc->reader, false); /* Nothing that is read from here on reaches the log. */
 	if (r->stats.p) {
-		store_stats(t, fsm_member_key(FSM_REPORT_MEMBER_STATS, m.id), r->stats);
+		store_stats(t, fsm_member_key(FSM_REPORT_MEMBER_STATS, m.id), FSM_BROKERS, r->stats);
 		store_warning(t, m.id, r->warning);
 	}
 	for (size_t i = 0; i < r->partitions.count; i++) {

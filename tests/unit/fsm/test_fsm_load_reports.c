@@ -15,14 +15,16 @@ static const struct fsm_report_key partition = { FSM_REPORT_PARTITION_STATS, 0, 
 static struct fsm_reports *reports;
 static int64_t now_s;
 static const char *owner;
+static struct str fleet;
 
 static int setup(void **state)
 {
 	(void)state;
 	reports = fsm_reports_new(FSM_REPORTS_BYTES);
-	fsm_reports_set_average_s(reports, 300);
 	now_s = 1700000000;
+	fsm_load_set_period(reports, FSM_BROKERS, 300, now_s * 1000);
 	owner = "a";
+	fleet = FSM_BROKERS;
 	return 0;
 }
 
@@ -43,7 +45,7 @@ static double report(struct fsm_report_key key, const char *name, double value)
 	if (key.kind == FSM_REPORT_PARTITION_STATS)
 		fsm_load_set_reporter(&stats, str_of(owner));
 	now_s += 30;
-	assert_true(fsm_load_report(reports, key, &stats, now_s * 1000, now_s));
+	assert_true(fsm_load_report(reports, key, fleet, &stats, now_s * 1000, now_s));
 	assert_true(fsm_stats_get(reports, key, &stats, now_s * 1000));
 	assert_true(fabs(stats.items[0].value - value) < 0.001);
 	return stats.items[0].mean;
@@ -69,8 +71,21 @@ static void no_burst_or_pause_restarts_the_mean(void **state)
 		report(partition, "rate", 1000);
 	for (int i = 1; i <= 5; i++)
 		assert_true(fabs(report(partition, "rate", 0) - 1000 * pow(0.9, i)) < 0.001);
-	fsm_reports_set_average_s(reports, 0); /* A policy without the engine names no period. */
+	fsm_load_set_period(reports, FSM_BROKERS, 0, now_s * 1000); /* A policy without the engine names no period. */
 	assert_true(fabs(report(partition, "rate", 0) - 1000 * pow(0.9, 5) * 39 / 40) < 0.001);
+}
+
+static void each_fleet_has_its_own_period(void **state)
+{
+	(void)state;
+	fsm_load_set_period(reports, STR_LIT("jobs"), 1200, now_s * 1000);
+	for (int i = 0; i < 50; i++)
+		report(partition, "rate", 1000);
+	assert_true(fabs(report(partition, "rate", 0) - 900) < 0.001);
+	fleet = STR_LIT("jobs");
+	assert_true(fabs(report(partition, "rate", 0) - 900.0 * 39 / 40) < 0.001);
+	fsm_load_set_period(reports, fleet, 60, now_s * 1000);
+	assert_true(fabs(report(partition, "rate", 0) - 900.0 * 39 / 80) < 0.001);
 }
 
 static void a_warm_up_does_not_count_but_a_lasting_load_does(void **state)
@@ -132,7 +147,7 @@ static void a_warm_up_does_not_hide_a_size(void **state)
 static void bursts_are_averaged(void **state)
 {
 	(void)state;
-	fsm_reports_set_average_s(reports, 1200);
+	fsm_load_set_period(reports, FSM_BROKERS, 1200, now_s * 1000);
 	for (int i = 0; i < 300; i++) {
 		const double mean = report(partition, "rate", i % 5 == 0 ? 5000 : 0);
 		if (i > 150)
@@ -235,6 +250,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(noise_is_smoothed_and_a_step_is_followed, setup, teardown),
 		cmocka_unit_test_setup_teardown(no_burst_or_pause_restarts_the_mean, setup, teardown),
+		cmocka_unit_test_setup_teardown(each_fleet_has_its_own_period, setup, teardown),
 		cmocka_unit_test_setup_teardown(an_aborted_copy_counts_until_reports_are_current, setup, teardown),
 		cmocka_unit_test_setup_teardown(earlier_growth_does_not_pass_for_a_copy, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_warm_up_does_not_count_but_a_lasting_load_does, setup, teardown),

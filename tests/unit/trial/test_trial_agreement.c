@@ -120,7 +120,7 @@ static int report(lua_State *L)
 	assert_null(fsm_stats_parse(str_of(buf_cstr(&json)), &stats));
 	buf_fini(&json);
 	assert_true(lane_open_view(lane, now));
-	(void)fsm_load_report(lane->lv.view.reports, key, &stats, lane->lv.view.reports_ms,
+	(void)fsm_load_report(lane->lv.view.reports, key, FSM_BROKERS, &stats, lane->lv.view.reports_ms,
 	                      (int64_t)lane->lv.view.now_s);
 	lane_close_view(lane);
 	return 0;

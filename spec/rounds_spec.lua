@@ -110,7 +110,7 @@ describe("workers that are balanced by cpu", function()
     fleet.options.burst = 2
     local workers = veena.brokers(veena.cluster(fleet.description), fleet.options)
     local moves = #workers:run({ rebalance = veena.shipped("rebalance", fleet.params) }, HOUR_S / 2).moves
-    assert(moves < 90, moves)
+    assert(moves < 90, moves .. " moves")
   end)
 
   it("rest although their reports vary by far more than the tolerance", function()
@@ -122,6 +122,15 @@ describe("workers that are balanced by cpu", function()
     local workers = veena.brokers(veena.cluster(describe_group(loads)), { seed = 2, noise = 0.6, report_s = 30 })
     workers:run(BY_CPU, HOUR_S)
     assert.same({}, workers:run(BY_CPU, 4 * HOUR_S).moves)
+  end)
+
+  it("correct a moderate gap although pauses keep hiding it", function()
+    for seed = 1, 4 do
+      local workers, loads = start{ seed = seed, noise = 0.1, pause_s = 30, report_s = 30 }
+      heat(workers, loads, "w1", 1.2)
+      workers:run(BY_CPU, HOUR_S / 2)
+      assert(find_gap(workers) < 0.15, "seed " .. seed)
+    end
   end)
 
   it("wait longer for a slight imbalance", function()
@@ -172,6 +181,56 @@ describe("workers that are balanced by cpu", function()
     assert(waits[1] <= 7 and waits[4] > 10 and waits[5] > 30 and waits[6] > 50 and waits[7] <= 61, text)
     workers:run(BY_CPU, 2.5 * HOUR_S)
     assert(count_minutes_to_round("w1") <= 7 and count_minutes_to_round("w2") <= 7)
+  end)
+end)
+
+describe("a fleet that has rested for an hour", function()
+  ---Returns four members that have been balanced. The last one began empty.
+  ---@type fun(kind: string?, count: integer, stats: table, params: table, options: table): veena.Brokers, table
+  local function rest(kind, count, stats, params, options)
+    local description = { members = {}, topics = { { name = "t", partitions = count } }, assignments = {} }
+    for i = 1, 4 do
+      description.members[i] = { id = "m" .. i, kind = kind, stats = kind and { cpu = 0.1 } or { bytes = 0 } }
+    end
+    for i = 1, count do
+      description.assignments[i] = { topic = "t", partition = i - 1, owner_id = "m" .. i % 3 + 1, stats = stats }
+    end
+    local policies = { rebalance = veena.shipped("rebalance", params) }
+    local members = veena.brokers(veena.cluster(description), options)
+    members:run(policies, HOUR_S)
+    return members, policies
+  end
+
+  ---@type fun(members: veena.Brokers, metric: string, load: number)
+  local function set_loads_of_m1(members, metric, load)
+    for _, a in ipairs(members.cluster:assignments("t")) do
+      if a.owner_id == "m1" then
+        members:set_load("t", a.partition, { [metric] = load })
+      end
+    end
+  end
+
+  for _, has_election in ipairs{ false, true } do
+    it("corrects a doubled second metric " .. (has_election and "after an election" or "beside bursts"), function()
+      local members, policies = rest("worker", 48, { cpu = 0.3, memory = 1e9 }, { extra_metrics = "cpu,memory" },
+        { noise = 0.1, burst = has_election and 1 or 3, seed = 2 })
+      set_loads_of_m1(members, "memory", 2e9)
+      members:run(policies, 120)
+      if has_election then
+        members:after{ leader = "n2" }
+      end
+      members:run(policies, 480)
+      assert.near(15e9, members:load("m1", "memory"), 2e9)
+    end)
+  end
+
+  it("does not take a wish for noise because max_bytes lets a pass plan little", function()
+    local members, policies = rest(nil, 480, { bytes = 1e8, rate = 1000 },
+      { metric = "rate", max_bytes = 100000000 }, { noise = 0.1 })
+    set_loads_of_m1(members, "rate", 2000)
+    members:run(policies, 120)
+    members:after{ leader = "n2" }
+    assert.is_not_nil(members:run(policies, 480).moves[1])
   end)
 end)
 

@@ -7,9 +7,8 @@
 --     new Raft leader, if its predecessor was balancing.
 --   * A *tenant* is a stateless topic of one shard. One that comes or goes starts no round, and ends one that is idle,
 --     so that it restarts no other. With tenants, the counts always wait for a round.
---   * Otherwise a round starts once an imbalance has lasted for balance_after_s, or longer if it is slight, and a pause
---     has passed since the last such round. That pause doubles each time, until the fleet has been calm for an hour.
---   * A fleet *rests* after half an hour without a move. What noise could explain must then last for an hour.
+--   * Otherwise a round starts once an imbalance has lasted, as imbalances.lua decides, and a pause has passed since
+--     the last such round. That pause doubles each time, until the fleet has been calm for an hour.
 --   * The averages cover the time since the imbalance began, until its round ends. So the round does not chase bursts.
 --   * A round ends when it has nothing left to do, or when it has made about one move for each replica.
 --   * Noise cannot change counts without load reports, or a goal's preference. Those use up the last round's moves
@@ -20,6 +19,7 @@
 
 local clock = require "engine.clock"
 local fleet = require "engine.read.fleet"
+local imbalances = require "engine.admit.imbalances"
 local model = require "engine.read.model"
 local obstacles = require "engine.report.obstacles"
 local outcome = require "engine.report.outcome"
@@ -45,13 +45,10 @@ local rounds = {}
 ---@field ended_at number when a round without an event last had something to do
 ---@field pause_s number the least time from then until the next one
 ---@field began_at number when the imbalance began that the round corrects, or else the round itself
----@field since number when the imbalance began that waits for a round
----@field wait_s number how long it has to last
----@field goal number the position of the goal that has found it
----@field from number the index of its fuller member
----@field to number that of its emptier one
----@field peak number the widest gap between those two so far
----@field first_gap number their gap at its beginning
+---@field since number when the imbalance began that is due first; 0 if the last pass has found none
+---@field due_at number when it will have lasted
+---@field doubtful number noise could explain it
+---@field goal number the position of its goal; 0 without any timer
 
 ---@class engine.Round
 ---@field memory engine.RoundMemory
@@ -64,18 +61,7 @@ local rounds = {}
 ---@field holds integer how many moves the rules had held when it began
 ---@field wishes engine.Wish[] for each step that had to wait
 
----@class engine.Wish
----@field goal engine.Goal
----@field move? engine.Move its first change; nil if the policy's rules have held them all
----@field gain? number by how much its changes would narrow the gap of that move; nil if they have filled the slots
-
-local HOUR_S <const> = 3600
--- An average remembers a burst for minutes after its end, but the gap then keeps shrinking. So an imbalance has lasted
--- only while its gap keeps this part of its peak.
-local STEADY <const> = 0.6
--- The error of an average lasts about as long as its window, so it can hold a small gap open for minutes. A gap below
--- this many tolerances therefore has to last longer, in proportion.
-local CLEAR <const> = 4
+local HOUR_S <const> = imbalances.HOUR_S
 
 -- ---- the start of a pass ----
 
@@ -100,13 +86,14 @@ local function open(plan, covers_load, is_lasting)
   end
   if covers_load > 0 or is_lasting then
     memory.since = 0
+    imbalances.take_timers(plan)
   end
 end
 
 ---@type fun(plan: engine.Plan): number
 local function find_start(plan)
   local memory = plan.round.memory
-  return math.max(memory.since + memory.wait_s, memory.ended_at + memory.pause_s)
+  return math.max(memory.due_at, memory.ended_at + memory.pause_s)
 end
 
 ---@type fun(plan: engine.Plan)
@@ -136,8 +123,8 @@ end
 ---@type fun(plan: engine.Plan)
 function rounds.begin(plan)
   local memory = { digest = 0, tenants = 0, replicas = 0, eligible = 0, is_open = 0, is_idle = 0, covers_load = 0,
-    is_lasting = 0, left = 0, planned = 0, active_at = 0, ended_at = 0, pause_s = 0, since = 0,
-    wait_s = 0, goal = 0, from = 0, to = 0, peak = 0, first_gap = 0, standing = 0, began_at = 0 }
+    is_lasting = 0, left = 0, planned = 0, active_at = 0, ended_at = 0, pause_s = 0, began_at = 0, since = 0,
+    due_at = 0, doubtful = 0, goal = 0, standing = 0 }
   local is_known, started, digest, tenants, shards, standing = plan.cluster:engine_round(memory, plan.options)
   plan.round = { memory = memory, step = {}, holds = 0, wishes = {} }
   memory.left = math.max(0, memory.left - math.min(memory.planned, started))
@@ -187,10 +174,10 @@ function rounds.find_period(plan)
   local age_s = 0.0
   if memory.is_open == 1 and memory.covers_load > 0 then
     age_s = clock.stamp(plan) - memory.began_at
-  elseif memory.since > 0 and memory.wait_s < HOUR_S then -- A real change must not be seen late for a whole hour.
+  elseif memory.since > 0 and memory.doubtful == 0 then -- A real change must not be seen late for a whole hour.
     age_s = clock.stamp(plan) - memory.since
   end
-  return math.max(plan.options.average_s, math.min(age_s, CLEAR * plan.options.average_s))
+  return math.max(plan.options.average_s, math.min(age_s, imbalances.CLEAR * plan.options.average_s))
 end
 
 -- ---- the steps ----
@@ -253,16 +240,6 @@ local function undo(plan, move)
   outcome.postpone(plan, move.p, plan.cause.kind, obstacles.ROUND)
 end
 
----Returns the gap between two members and its tolerance. Both are 0 for a goal without a load.
----@type fun(plan: engine.Plan, goal: engine.Goal, from: engine.Member?, to: engine.Member?): number, number
-local function find_gap(plan, goal, from, to)
-  if goal.find_gap and from and to and plan.pool_of[to.pool] then
-    local gap, tolerance = goal.find_gap(from, to)
-    return math.max(0, gap), tolerance
-  end
-  return 0, 0
-end
-
 ---@type fun(plan: engine.Plan)
 function rounds.end_step(plan)
   local round = plan.round
@@ -276,11 +253,12 @@ function rounds.end_step(plan)
     round.memory.planned = round.memory.planned + #moves
   elseif has_wish then
     local move = moves[1]
-    local after = move and slots.free(plan) > 0 and find_gap(plan, plan.goal, move.from, move.to)
+    local is_whole = move and slots.free(plan) > 0 and plan.options.max_bytes == 0
+    local after = is_whole and imbalances.find_gap(plan, plan.goal, move.from, move.to)
     for i = #moves, 1, -1 do
       undo(plan, moves[i])
     end
-    local gain = after and find_gap(plan, plan.goal, move.from, move.to) - after or nil
+    local gain = after and imbalances.find_gap(plan, plan.goal, move.from, move.to) - after or nil
     local first = round.wishes[1]
     if plan.goal.find_gap or not (first and first.goal.find_gap) then -- An uneven load also lets the counts move.
       table.insert(round.wishes, { goal = plan.goal, move = move, gain = gain })
@@ -291,81 +269,6 @@ end
 
 -- ---- the end of a pass ----
 
----@type fun(plan: engine.Plan, wish: engine.Wish): boolean
-local function follows_varying_rate(plan, wish)
-  for i = 1, wish.move and plan.positions[wish.goal] - 1 or 0 do
-    if sums.varies(wish.move.p, plan.goals[i].metric) then
-      return true
-    end
-  end
-  return false
-end
-
----Unlike the memory, the time of the last move outlasts an election.
----@type fun(plan: engine.Plan): boolean
-local function is_resting(plan)
-  local moved_at = model.totals(plan).moved_at or 0
-  return moved_at > 0 and plan.round.memory.is_open == 0 and not clock.is_recent(plan, moved_at, HOUR_S / 2)
-end
-
----Returns how long the wish has to last. It changes in steps, so that the reason of a plan stays the same for a while.
----
----Noise could explain a wish that would hardly narrow its gap. It could also explain that of a later goal, which moves
----only as far as the earlier loads permit. It does not explain a gap that has grown since `first_gap`.
----@type fun(plan: engine.Plan, wish: engine.Wish, gap: number, tolerance: number, first_gap: number): number
-local function find_wait(plan, wish, gap, tolerance, first_gap)
-  local wait_s = plan.options.balance_after_s
-  local is_doubtful = follows_varying_rate(plan, wish)
-  if wish.move and tolerance > 0 and sums.varies(wish.move.p, wish.goal.metric) then
-    local factor = math.max(1, CLEAR * tolerance / math.max(gap, tolerance))
-    wait_s = wait_s * math.ceil(2 * factor) / 2
-    is_doubtful = is_doubtful or math.min(gap - tolerance, wish.gain or gap) < tolerance / 2
-  end
-  if is_doubtful and STEADY * gap <= first_gap and is_resting(plan) then
-    return math.max(wait_s, HOUR_S)
-  end
-  return wait_s
-end
-
----@type fun(plan: engine.Plan): boolean
-local function has_lasted(plan)
-  local memory = plan.round.memory
-  for _, wish in ipairs(plan.round.wishes) do
-    if plan.positions[wish.goal] == memory.goal then
-      local gap, tolerance = find_gap(plan, wish.goal, plan.members[memory.from], plan.members[memory.to])
-      local wait_s = find_wait(plan, wish, gap, tolerance, memory.first_gap)
-      if memory.wait_s >= HOUR_S and wait_s < HOUR_S then -- One burst must not cut the hour short.
-        memory.since = clock.now(plan)
-      end
-      memory.peak = math.max(memory.peak, gap)
-      memory.wait_s = wait_s
-      return gap >= STEADY * memory.peak
-    end
-  end
-  return false
-end
-
----Begins to time the wish, unless an imbalance is timed whose round comes sooner. A gap that merely swings is no new
----imbalance, or each swing would put the round off.
----@type fun(plan: engine.Plan, wish: engine.Wish)
-local function watch(plan, wish)
-  local memory = plan.round.memory
-  local from = wish.move and wish.move.from
-  local to = wish.move and wish.move.to
-  local gap, tolerance = find_gap(plan, wish.goal, from, to)
-  local wait_s = find_wait(plan, wish, gap, tolerance, gap)
-  local is_new = plan.positions[wish.goal] ~= memory.goal or STEADY * gap > memory.peak
-  if memory.since == 0 or is_new and clock.now(plan) + wait_s < memory.since + memory.wait_s then
-    memory.since = clock.now(plan)
-    memory.wait_s = wait_s
-    memory.goal = plan.positions[wish.goal]
-    memory.from = from and from.index or 0
-    memory.to = to and to.index or 0
-    memory.peak = gap
-    memory.first_gap = gap
-  end
-end
-
 ---Call this after the last step.
 ---@type fun(plan: engine.Plan)
 function rounds.finish(plan)
@@ -374,12 +277,14 @@ function rounds.finish(plan)
   -- A round for a rate becomes idle before its last copies end, or it would chase bursts for as long as they take.
   local has_searched = plan.slots.moving == 0 or plan.slots.moves > 0 and plan.has_load and balances_rate(plan)
   local is_conclusive = round.has_run and has_searched and not plan.outcome.unfinished_goal
-  if is_conclusive and memory.since > 0 and not has_lasted(plan) then
-    memory.since = 0
+  local timer = imbalances.update(plan, is_conclusive)
+  memory.since = timer and timer.since or 0
+  if timer then
+    memory.due_at = timer.since + timer.wait_s
+    memory.doubtful = timer.doubtful
   end
-  for _, wish in ipairs(round.wishes) do
-    watch(plan, wish)
-    outcome.await_round(plan, plan.goals[memory.goal] or wish.goal, find_start(plan))
+  if round.wishes[1] then
+    outcome.await_round(plan, plan.goals[memory.goal] or round.wishes[1].goal, find_start(plan))
   end
   if memory.is_open > 0 then -- It stays open until every member has reported after the last move.
     if round.is_busy or not is_conclusive then

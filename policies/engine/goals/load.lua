@@ -311,8 +311,10 @@ local function even_replicas(plan, sum)
     function plan.load_limit(from, to) return sums.find_limit(plan, sum, from, to) end
   end
   if not plan.first_limit and sum.summaries[pools[1]].mean > 0 then
-    plan.first_limit = { obstacle = obstacles.of_goal(plan.goal.name), value = sum.value,
-      spare = function(from, to) return sums.find_limit(plan, sum, from, to) end }
+    plan.first_limit = { obstacle = obstacles.of_goal(plan.goal.name), value = sum.value, spare = function(from, to)
+      local drift = sum.varies and sums.find_drift(plan, sum, from, to) or 0
+      return sums.find_limit(plan, sum, from, to) - drift
+    end }
   end
 end
 
@@ -321,7 +323,8 @@ end
 ---Sizes vary too. But unless there is a further metric, a round needs its whole limit for the counts at first.
 ---@type fun(plan: engine.Plan, sum: engine.Sum, p: engine.Partition, from: any, to: any, net: number): number
 local function find_margin(plan, sum, p, from, to, net)
-  if sums.varies(p, sum.metric) then -- Noise can also turn the sign of an exchange, so both halves keep the margin.
+  if sums.varies(p, sum.metric) then
+    sum.varies = true -- Noise can also turn the sign of an exchange, so both of its halves keep the margin.
     return sums.find_drift(plan, sum, from, to)
   elseif net > 0 and rests_on_guesses(plan, sum, plan.pool_of[to.pool]) then
     return (from.load / from.size - to.load / to.size - find_certain_gap(plan, from, to)) * to.size

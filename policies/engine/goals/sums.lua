@@ -15,6 +15,7 @@ local sums = {}
 ---@field value fun(p: engine.Partition): number
 ---@field read fun(m: engine.Member): number returns the member's sum, after reading the stored part if need be
 ---@field is_secondary? boolean it is not the sum of `metric` over the replicas, which the survey has
+---@field varies? boolean a report has differed from its average
 ---@field squares table<engine.Member, number> the sums of the squared loads that have been read
 ---@field summaries table<table, engine.Summary> by pool
 

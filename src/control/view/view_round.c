@@ -45,10 +45,12 @@ bool view_get_round(const struct cluster_view *v, struct view_round *out)
 void view_put_round(const struct cluster_view *v, struct view_round *round)
 {
 	const struct str_list names = list_names(v);
+	const size_t size =
+	    offsetof(struct view_round, numbers.items) + round->numbers.count * sizeof(round->numbers.items[0]);
 	round->term = term_of(v);
 	for (size_t i = 0; v->reports && i < names.count; i++)
-		(void)fsm_reports_put(v->reports, fsm_member_key(FSM_REPORT_ROUND, names.items[i]), round,
-		                      sizeof(*round), v->reports_ms);
+		(void)fsm_reports_put(v->reports, fsm_member_key(FSM_REPORT_ROUND, names.items[i]), round, size,
+		                      v->reports_ms);
 }
 
 void view_set_period(const struct cluster_view *v, double seconds)

@@ -13,7 +13,7 @@
 /* The number that the core adds: how many intents of the pass it has proposed. */
 #define VIEW_ROUND_STARTED "started"
 
-#define VIEW_ROUND_NUMBERS_MAX 28
+#define VIEW_ROUND_NUMBERS_MAX 80
 #define VIEW_ROUND_NAME_SIZE 16
 
 struct view_round_numbers {
@@ -24,7 +24,7 @@ struct view_round_numbers {
 	} items[VIEW_ROUND_NUMBERS_MAX];
 };
 
-/* The value of FSM_REPORT_ROUND. */
+/* The value of FSM_REPORT_ROUND, which is cut off after its last number. */
 struct view_round {
 	raft_term term;
 	uint64_t reason_hash; /* of the last waiting plan that is among the decisions; only for workers */

@@ -81,9 +81,14 @@ static void resize(struct fsm_reports *r, size_t bucket_count)
 	mem_free(old);
 }
 
+static bool is_of_rebalance(struct fsm_report_key key)
+{
+	return key.kind == FSM_REPORT_ROUND || key.kind == FSM_REPORT_PERIOD;
+}
+
 static void note_change(struct fsm_reports *r, struct fsm_report_key key)
 {
-	r->changes += key.kind != FSM_REPORT_ROUND && key.kind != FSM_REPORT_PERIOD;
+	r->changes += !is_of_rebalance(key);
 	if (key.kind != FSM_REPORT_PARTITION_STATS)
 		return;
 	r->topic_versions[key.subject % TOPIC_VERSIONS]++;
@@ -212,7 +217,7 @@ bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const voi
 	if (*link)
 		erase(r, link);
 	const bool fits =
-	    len == 0 || key.kind == FSM_REPORT_MEMBER_STATS || key.kind == FSM_REPORT_ROUND || r->bytes < r->max_bytes;
+	    len == 0 || key.kind == FSM_REPORT_MEMBER_STATS || is_of_rebalance(key) || r->bytes < r->max_bytes;
 	if (fits && len > 0)
 		insert(r, key, value, len, at_ms);
 	if (fits && is_first)

@@ -62,8 +62,8 @@ struct fsm_reports *fsm_reports_copy(struct fsm_reports *from); /* accepts NULL;
 void fsm_reports_free(struct fsm_reports *r);
 void fsm_reports_forget(struct fsm_reports *r); /* Drop what a new leader would not have. */
 
-/* Replace a value; `len` 0 deletes it. Times are monotonic. False: the table is full. Member statistics and rounds
- * are always stored, so that a full table can neither hide a full disk nor lift the limit on moves. */
+/* Replace a value; `len` 0 deletes it. Times are monotonic. False: the table is full. Member statistics, rounds and
+ * periods are always stored, so that a full table can neither hide a full disk nor lift the limit on moves. */
 bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms);
 typedef void fsm_report_update_fn(void *value, const void *arg);
 /* Change a value in place, under the table's lock. A missing one starts as `len` zero bytes, or stays

@@ -224,6 +224,15 @@ describe("a fleet that has rested for an hour", function()
     end)
   end
 
+  it("does not take a wish for noise because an exchange lacks its second slot", function()
+    local members, policies = rest(nil, 480, { bytes = 1e8, rate = 1000, out = 1000 },
+      { metric = "rate", extra_metrics = "out" }, { noise = 0.1 })
+    members:with{ settings = { max_moves = 3 } }
+    members:run(policies, HOUR_S)
+    set_loads_of_m1(members, "out", 2000)
+    assert.is_not_nil(members:run(policies, 600).moves[1])
+  end)
+
   it("does not take a wish for noise because max_bytes lets a pass plan little", function()
     local members, policies = rest(nil, 480, { bytes = 1e8, rate = 1000 },
       { metric = "rate", max_bytes = 100000000 }, { noise = 0.1 })
@@ -353,6 +362,24 @@ describe("brokers", function()
     local brokers = start_brokers(5, 1, loads, { burst = 4 })
     brokers:with{ members = { { id = "new", stats = { bytes = 0, capacity = 1e13 } } } }
     assert.is_true(#brokers:run(policies, 4 * HOUR_S).moves <= 20)
+  end)
+
+  it("empty a broker of weight 0 once its partition is unpinned, although its gap is beyond any integer", function()
+    local description = { members = {}, topics = { { name = "t", partitions = 9 } }, assignments = {},
+      settings = { weight_tag = "weight" } }
+    for i = 1, 3 do
+      description.members[i] = { id = "b" .. i, tags = { weight = i == 1 and "0" or "1" }, stats = { bytes = 0 } }
+    end
+    for i = 1, 9 do
+      description.assignments[i] = { topic = "t", partition = i - 1, leader = i == 9 and "b1" or "b" .. i % 2 + 2,
+        pinned = i == 9, stats = { bytes = 1e8 + i } }
+    end
+    local brokers = veena.brokers(veena.cluster(description))
+    brokers:run({}, 600)
+    local unpinned = veena.describe(brokers.cluster):gsub('"pinned":%s*true', '"pinned":false')
+    brokers = veena.brokers(veena.cluster(veena.json(unpinned)))
+    brokers:run({}, 600)
+    assert.is_nil(brokers.cluster:holders("t").b1)
   end)
 
   it("do not spend a round on goals that undo each other when sizes vary", function()

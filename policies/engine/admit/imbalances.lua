@@ -145,7 +145,7 @@ function imbalances.update(plan, is_conclusive)
     if timer and count < TIMERS_MAX and (is_found or may_return(plan, timer)) then
       count = count + 1
       for _, field in ipairs(FIELDS) do
-        memory[field .. position] = timer[field]
+        memory[field .. position] = math.min(timer[field], 2 ^ 53) -- A member of weight 0 has a huge gap.
       end
       if is_found and not (first and first.since + first.wait_s <= timer.since + timer.wait_s) then
         first = timer

@@ -253,7 +253,7 @@ function rounds.end_step(plan)
     round.memory.planned = round.memory.planned + #moves
   elseif has_wish then
     local move = moves[1]
-    local is_whole = move and slots.free(plan) > 0 and plan.options.max_bytes == 0
+    local is_whole = move and slots.free(plan) >= 2 and plan.options.max_bytes == 0 -- An exchange needs two slots.
     local after = is_whole and imbalances.find_gap(plan, plan.goal, move.from, move.to)
     for i = #moves, 1, -1 do
       undo(plan, moves[i])

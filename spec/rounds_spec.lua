@@ -224,6 +224,25 @@ describe("a fleet that has rested for an hour", function()
     end)
   end
 
+  it("corrects a doubled load among more metrics than the core has space for timers", function()
+    local stats, heavier, names = {}, {}, {}
+    for i = 1, 10 do
+      names[i] = "rate" .. i
+      stats[names[i]] = 1000
+    end
+    local members, policies = rest(nil, 48, stats, { extra_metrics = table.concat(names, ",") }, {})
+    for _, name in ipairs(names) do
+      heavier[name] = 2000
+    end
+    for _, a in ipairs(members.cluster:assignments("t")) do
+      if a.owner_id == "m1" then
+        members:set_load("t", a.partition, heavier)
+      end
+    end
+    assert.same({}, members:run(policies, 120).moves)
+    assert.is_not_nil(members:run(policies, 480).moves[1])
+  end)
+
   it("does not take a wish for noise because an exchange lacks its second slot", function()
     local members, policies = rest(nil, 480, { bytes = 1e8, rate = 1000, out = 1000 },
       { metric = "rate", extra_metrics = "out" }, { noise = 0.1 })
@@ -276,6 +295,15 @@ describe("an imbalance that has not lasted yet", function()
       assert(workers.cluster:holders("jobs").w1 < 10)
     end)
   end
+
+  it("is corrected at once when max_moves returns from 0 to its former value", function()
+    local workers = start_waiting()
+    workers:with{ settings = { max_moves = 0 } }
+    assert.same({}, workers:run(BY_CPU, 30).moves)
+    workers:with{ settings = { max_moves = 8 } }
+    workers:run(BY_CPU, 30)
+    assert(workers.cluster:holders("jobs").w1 < 10)
+  end)
 
   it("is not chased by creates, which do not put its round off either", function()
     local workers = start_waiting()

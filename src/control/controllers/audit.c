@@ -97,8 +97,7 @@ void audit_turn(struct passes *p, uint64_t now_ms)
 		return;
 	const uint64_t began_ms = clock_mono_ms();
 	if (is_new) {
-		r->only_shipped =
-		    lane_is_paused(&p->lane, POLICY_REBALANCE) || view->settings[FSM_SETTING_MAX_MOVES] <= 0;
+		r->only_shipped = lane_is_rebalance_off(&p->lane);
 		r->state = state;
 		r->began_ms = now_ms;
 		r->members_version = view->members->version;

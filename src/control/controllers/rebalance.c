@@ -187,8 +187,6 @@ static void run_plan(struct passes *p, struct view_scope *scope, struct backlog_
 	struct sandbox_fault fault;
 	const uint64_t began_ns = clock_mono_ns();
 	struct buf obstacles = { 0 }, copy_rates = { 0 };
-	if (p->was_paused) /* Resuming is an event, and the engine takes an empty round for one. */
-		view_put_round(&lv->view, &(struct view_round){ 0 });
 	lv->view.obstacles = &obstacles;
 	lv->view.copy_rates = scope ? NULL : &copy_rates;
 	int rc = plan_call(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan, &fault);
@@ -254,6 +252,22 @@ static bool plan_fleet(struct passes *p, size_t fleet, struct view_scope *scope,
 	return true;
 }
 
+/* Resuming is an event, and the engine takes an empty round for one. The rounds are emptied when the pause begins, so
+ * that a simulation's copy resumes as the cluster will. */
+void rebalance_note_pause(struct passes *p)
+{
+	struct lane_view *lv = &p->lane.lv;
+	if (p->was_off || !lane_is_rebalance_off(&p->lane))
+		return;
+	p->was_off = true;
+	view_put_round(&lv->view, &(struct view_round){ 0 });
+	for (struct view_scope *s = view_list_scopes(&lv->view, STR_LIT(""), &lv->arena); s; s = s->next) {
+		struct cluster_view entered = lv->view;
+		view_enter_scope(&entered, s, &lv->arena);
+		view_put_round(&entered, &(struct view_round){ 0 });
+	}
+}
+
 void rebalance_turn(struct passes *p)
 {
 	struct lane_view *lv = &p->lane.lv;
@@ -276,12 +290,12 @@ void rebalance_turn(struct passes *p)
 	struct backlog_turn queue = { 0 };
 	struct view_scope *scopes = view_list_scopes(&lv->view, STR_LIT(""), &lv->arena);
 	size_t fleet = 0;
-	p->fleets.wants_all |= p->was_paused;
+	p->fleets.wants_all |= p->was_off;
+	p->was_off = false;
 	fleets_follow_changes(p, scopes);
 	bool has_planned = !p->has_only_workers && plan_fleet(p, fleet, NULL, &queue);
 	for (struct view_scope *s = scopes; s; s = s->next)
 		has_planned |= plan_fleet(p, ++fleet, s, &queue);
-	p->was_paused &= p->fleets.brokers_wait;
 	if (has_planned || p->has_only_workers)
 		backlog_publish(p, &queue);
 	buf_fini(&queue.parts);

@@ -85,17 +85,16 @@ void workers_turn(struct passes *p)
 {
 	const struct cluster_view *v = &p->lane.lv.view;
 	const uint64_t stall_ms = (uint64_t)v->settings[FSM_SETTING_MOVE_STALL_S] * 1000;
-	const bool is_paused = lane_is_paused(&p->lane, POLICY_REBALANCE);
 	struct entry_builder b;
 	if (recovery_freezes_assignments(p))
 		return;
 	entry_builder_init(&b);
-	if (!is_paused)
+	if (!lane_is_paused(&p->lane, POLICY_REBALANCE))
 		abort_moves_to_late_workers(p, &b);
 	if (fsm_has_overdue_start(v->txn, v->steady_ms, stall_ms) ||
 	    fsm_has_overdue_pause(v->txn, v->steady_ms, stall_ms) || fsm_has_outdated_worker_name(v->txn, v->steady_ms))
 		entry_builder_add(&b, CMD_WORKERS_TIMEOUT, &(struct cmd_workers_timeout){ stall_ms });
 	propose(p, &b);
-	if (is_paused || v->settings[FSM_SETTING_MAX_MOVES] <= 0)
+	if (lane_is_rebalance_off(&p->lane))
 		mark_spares_without_plan(p);
 }

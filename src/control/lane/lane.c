@@ -87,6 +87,11 @@ bool lane_is_paused(struct lane *l, enum policy_kind kind)
 	return l->shared->host->is_paused(l, kind);
 }
 
+bool lane_is_rebalance_off(struct lane *l)
+{
+	return lane_is_paused(l, POLICY_REBALANCE) || l->lv.view.settings[FSM_SETTING_MAX_MOVES] <= 0;
+}
+
 static const struct fsm_member *member_of(const struct lane *l, const struct raft_server *s)
 {
 	return fsm_members_find(l->lv.view.members, str_of(s->name));

@@ -115,6 +115,7 @@ uint64_t lane_now_ms(const struct lane *l); /* The time of a turn is read before
 
 /* These need an open view. A cluster is forming while some voters have a member record and others have none. */
 bool lane_is_paused(struct lane *l, enum policy_kind kind);
+bool lane_is_rebalance_off(struct lane *l); /* It is paused, or max_moves is 0. */
 bool lane_voters_alive(const struct lane *l);
 bool lane_is_forming(const struct lane *l);
 

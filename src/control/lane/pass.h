@@ -110,7 +110,7 @@ struct passes {
 	uint32_t outage_waits;  /* How often since the last look a sweep has left shards for workers that may return. */
 	bool sweep_is_stuck;    /* The last sweep ended with unplaced partitions and no proposal. */
 	bool only_evens_counts; /* The last plan and the moves in flight have no other goal. */
-	bool was_paused;        /* The rebalance has been paused since its last turn. */
+	bool was_off;           /* The rebalance has been paused, or max_moves 0, since its last turn. */
 	raft_index members_seen;  /* version of the members looked at last */
 	raft_index change_seen;   /* newest one of what else policies go by */
 	struct buf receivers;     /* those that could be given partitions then */

@@ -25,11 +25,7 @@ end
 ---Returns true for `limit_s` after an event. `at` is in Unix seconds, or nil if the event has never happened.
 ---@type fun(plan: engine.Plan, at: number?, limit_s: number): boolean
 function clock.is_recent(plan, at, limit_s)
-  if plan.now - (at or 0) < limit_s then
-    plan.depends_on_time = true
-    return true
-  end
-  return false
+  return clock.is_younger(plan, plan.now - (at or 0), limit_s)
 end
 
 ---A recent move shows that the rebalance is under way, also in a cluster that a spec describes.

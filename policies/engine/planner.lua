@@ -26,6 +26,7 @@ local rounds = require "engine.admit.rounds"
 local search = require "engine.search.search"
 local slots = require "engine.admit.slots"
 local survey = require "engine.read.survey"
+local tables = require "engine.tables"
 
 local planner = {}
 
@@ -219,11 +220,7 @@ end
 ---found last time do they pay much earlier, because the pass then has no other reason to read a partition.
 ---@type fun(plan: engine.Plan)
 local function choose_shortcuts(plan)
-  local has_rule = false
-  for _, goal in ipairs(plan.rules) do
-    has_rule = has_rule or goal.own_forbids ~= nil
-  end
-  if not has_rule then
+  if not tables.find(plan.rules, "own_forbids") then
     return
   end
   plan.closed_by = {}
@@ -307,20 +304,6 @@ local function has_concluded(plan, goal)
   return (plan.load_limit ~= nil or plan.has_mixed_disks == true) and not plan.plans_transfers
 end
 
----@type fun(plan: engine.Plan): boolean
-local function has_repair_beside_own_cost(plan)
-  local has_own_cost = false
-  for _, goal in ipairs(plan.costs) do
-    has_own_cost = has_own_cost or goal.is_own == true
-  end
-  for _, intent in ipairs(has_own_cost and plan.intents or {}) do
-    if intent.cause == "repair" then
-      return true
-    end
-  end
-  return false
-end
-
 ---A goal that may have more to do would change the counts that later goals plan on. And a hook that exhausts the budget
 ---in a later step would take the repairs with it, as rules can on a large cluster, and a slow `cost` on any.
 ---@type fun(plan: engine.Plan, goal: engine.Goal): boolean?
@@ -330,7 +313,8 @@ local function must_end_pass(plan, goal)
   elseif goal ~= plan.goals[1] then
     return false
   end
-  return plan.is_large and (plan.has_hooks or plan.is_detailed) or has_repair_beside_own_cost(plan)
+  local has_repair_beside_own_cost = tables.find(plan.costs, "is_own") and tables.find(plan.intents, "cause", "repair")
+  return plan.is_large and (plan.has_hooks or plan.is_detailed) or has_repair_beside_own_cost ~= nil
 end
 
 ---@type fun(plan: engine.Plan, goal: engine.Goal, cause: engine.Cause, is_transfers: boolean?): boolean?

@@ -1,6 +1,8 @@
 --!veena 2
 -- Says what a move of each cause waits for, and what it may waive if it finds no target otherwise.
 
+local tables = require "engine.tables"
+
 local causes = {}
 
 ---@alias engine.RepairName "repair"|"rebuild"|"drain_repair"
@@ -78,12 +80,7 @@ local rebuilds = {}
 ---Returns the cause "rebuild" with the goal's name as its label.
 ---@type fun(goal: engine.Goal): engine.Cause
 function causes.rebuild_for(goal)
-  if not rebuilds[goal] then
-    rebuilds[goal] = { label = goal.name }
-    for field, value in pairs(causes.BY_NAME.rebuild) do
-      rebuilds[goal][field] = value
-    end
-  end
+  rebuilds[goal] = rebuilds[goal] or tables.merge(causes.BY_NAME.rebuild, { label = goal.name })
   return rebuilds[goal]
 end
 

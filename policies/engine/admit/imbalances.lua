@@ -29,7 +29,7 @@ local imbalances = {}
 ---@field doubtful number
 
 local FIELDS = { "since", "wait_s", "seen_at", "from", "to", "peak", "doubtful" }
-local TIMERS_MAX <const> = 8 -- that the core has space for
+local TIMERS_MAX <const> = 8 -- that fit into VIEW_ROUND_NUMBERS_MAX of the core
 -- An average remembers a burst for minutes after its end, but the gap then keeps shrinking. So an imbalance has lasted
 -- only while its gap keeps this part of its peak.
 local STEADY <const> = 0.6
@@ -53,8 +53,8 @@ end
 ---rates permit, so their noise could explain any wish that leaves half of its gap, and any wish for the counts.
 ---@type fun(plan: engine.Plan, wish: engine.Wish, gap: number, tolerance: number): boolean
 local function is_doubtful(plan, wish, gap, tolerance)
-  local moved_at = model.totals(plan).moved_at or 0 -- Unlike the memory, it outlasts an election.
-  if not wish.move or moved_at == 0 or clock.is_recent(plan, moved_at, imbalances.HOUR_S / 2) then
+  local moved_at = wish.move and model.totals(plan).moved_at or 0 -- Unlike the memory, it outlasts an election.
+  if moved_at == 0 or clock.is_recent(plan, moved_at, imbalances.HOUR_S / 2) then
     return false
   end
   local gain = math.min(gap - tolerance, wish.gain or gap)
@@ -109,7 +109,7 @@ local function follow(plan, wish, timer)
   return timer
 end
 
----Removes the timers from the memory, and returns them by the position of their goal.
+---Ends all imbalances in the memory, and returns their timers by the position of the goal.
 ---@type fun(plan: engine.Plan): table<integer, engine.Timer>
 function imbalances.take_timers(plan)
   local memory = plan.round.memory --[[@as table<string, number?>]]
@@ -124,12 +124,13 @@ function imbalances.take_timers(plan)
     end
   end
   memory.goal = 0
+  memory.since = 0
   return timers
 end
 
----Updates the timers with the wishes of this pass. Returns the one that is due first among the imbalances that this
----pass has found, and puts the position of its goal into the memory. A pass that is not conclusive ends no imbalance.
----@type fun(plan: engine.Plan, is_conclusive: boolean?): engine.Timer?
+---Updates the timers with the wishes of this pass, and describes in the memory the one that is due first among the
+---imbalances that this pass has found. A pass that is not conclusive ends no imbalance.
+---@type fun(plan: engine.Plan, is_conclusive: boolean?)
 function imbalances.update(plan, is_conclusive)
   local timers = imbalances.take_timers(plan)
   for _, wish in ipairs(plan.round.wishes) do
@@ -138,7 +139,6 @@ function imbalances.update(plan, is_conclusive)
   end
   local memory = plan.round.memory --[[@as table<string, number>]]
   local count = 0
-  local first
   for position = 1, next(timers) and #plan.goals or 0 do
     local timer = timers[position]
     local is_found = timer and (timer.seen_at == clock.now(plan) or not is_conclusive)
@@ -147,15 +147,17 @@ function imbalances.update(plan, is_conclusive)
       for _, field in ipairs(FIELDS) do
         memory[field .. position] = math.min(timer[field], 2 ^ 53) -- A member of weight 0 has a huge gap.
       end
-      if is_found and not (first and first.since + first.wait_s <= timer.since + timer.wait_s) then
-        first = timer
+      if memory.since == 0 then
+        memory.goal = position -- `take_timers` must find a timer that may return, too.
+      end
+      if is_found and (memory.since == 0 or timer.since + timer.wait_s < memory.due_at) then
         memory.goal = position
-      elseif not first then
-        memory.goal = position
+        memory.since = timer.since
+        memory.due_at = timer.since + timer.wait_s
+        memory.doubtful = timer.doubtful
       end
     end
   end
-  return first
 end
 
 return imbalances

@@ -85,7 +85,6 @@ local function open(plan, covers_load, is_lasting)
     memory.active_at = memory.active_at + plan.options.average_s -- The averages lag, so more moves will follow.
   end
   if covers_load > 0 or is_lasting then
-    memory.since = 0
     imbalances.take_timers(plan)
   end
 end
@@ -277,12 +276,7 @@ function rounds.finish(plan)
   -- A round for a rate becomes idle before its last copies end, or it would chase bursts for as long as they take.
   local has_searched = plan.slots.moving == 0 or plan.slots.moves > 0 and plan.has_load and balances_rate(plan)
   local is_conclusive = round.has_run and has_searched and not plan.outcome.unfinished_goal
-  local timer = imbalances.update(plan, is_conclusive)
-  memory.since = timer and timer.since or 0
-  if timer then
-    memory.due_at = timer.since + timer.wait_s
-    memory.doubtful = timer.doubtful
-  end
+  imbalances.update(plan, is_conclusive)
   if round.wishes[1] then
     outcome.await_round(plan, plan.goals[memory.goal] or round.wishes[1].goal, find_start(plan))
   end

@@ -82,7 +82,7 @@ local function pick_after_load(plan, field, query)
     query.least_gap = 1
   end
   function query.fits(p)
-    return pick.is_in_range(query.range, p.load) and pick.topic_gap(plan, p.topic, from, to) >= 1
+    return pick.overlaps(query.range, p.load, p.load) and pick.topic_gap(plan, p.topic, from, to) >= 1
   end
   query.range = pick.new_range(-math.huge, limit)
   if plan.is_large and plan.survey.mean > limit then -- A search by topic would read all the heavy ones first.

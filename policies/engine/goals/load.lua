@@ -87,7 +87,7 @@ local function pick_medium(plan, measure, query, least, most)
     return nil
   end
   query.range = range
-  function query.fits(p) return pick.is_in_range(range, p.load) end
+  function query.fits(p) return pick.overlaps(range, p.load, p.load) end
   local p = pick.by_topic(plan, query)
   if p and p ~= query.fallback then
     return p
@@ -128,7 +128,8 @@ local function pick_by_load(plan, measure, query, margin)
   local any_fits = false
   local value_of = measure.value
   function query.fits(p)
-    local fits = pick.is_in_range(range, value_of(p))
+    local value = value_of(p)
+    local fits = pick.overlaps(range, value, value)
     any_fits = any_fits or fits
     return fits
   end
@@ -248,13 +249,12 @@ end
 ---@type fun(plan: engine.Plan, sum: engine.Sum, pool: engine.Pool): engine.SumMeasure
 local function new_replica_measure(plan, sum, pool)
   local measure = new_measure(plan, sum, pool)
-  local tolerance = measure.tolerance
   local candidates = math.huge
   if sum.is_secondary then
     candidates = plan.is_large and CANDIDATES // 3 or CANDIDATES
   end
   local function least_gap()
-    return tolerance * (clock.is_balancing(plan) and 0.5 or 1)
+    return measure.tolerance * (clock.is_balancing(plan) and 0.5 or 1)
   end
   function measure.is_active() return clock.is_balancing(plan) end
   function measure.is_uneven(from, to)
@@ -268,9 +268,9 @@ local function new_replica_measure(plan, sum, pool)
     if is_mute(plan, sum.metric, query.to) then
       return nil
     end
-    return pick_by_load(plan, measure, query, least_gap() - tolerance / 2)
+    return pick_by_load(plan, measure, query, least_gap() - measure.tolerance / 2)
   end
-  function measure.threshold() return sum.is_secondary and least_gap() or tolerance end
+  function measure.threshold() return sum.is_secondary and least_gap() or measure.tolerance end
   function measure.list(from, to) return list_movable(plan, from, to, candidates) end
   function measure.apply(from, to, exchange)
     if is_mute(plan, sum.metric, to) then

@@ -7,6 +7,7 @@
 
 local fleet = require "engine.read.fleet"
 local model = require "engine.read.model"
+local tables = require "engine.tables"
 
 local exposure = {}
 
@@ -36,15 +37,6 @@ local function list_brokers(plan)
   return brokers
 end
 
----@type fun(map: table): table
-local function copy(map)
-  local result = {}
-  for key, value in pairs(map) do
-    result[key] = value
-  end
-  return result
-end
-
 ---@type fun(list: table): table
 local function copy_list(list)
   return table.move(list, 1, #list, 1, {})
@@ -53,10 +45,10 @@ end
 -- These are made on first use. They are copies, because hooks sort such lists and add to them.
 ---@type table<string, fun(plan: engine.Plan): table>
 local COPIED = {
-  options = function(plan) return copy(plan.options) end,
+  options = function(plan) return tables.merge(plan.options) end,
   members = function(plan) return copy_list(plan.members) end,
   eligible = function(plan) return copy_list(plan.eligible) end,
-  by_id = function(plan) return copy(plan.by_id) end,
+  by_id = function(plan) return tables.merge(plan.by_id) end,
 }
 
 ---Reports wrong arguments at the line of the layout, instead of failing inside the engine. A tail call leaves no line,

@@ -7,6 +7,7 @@
 local budget = require "engine.budget"
 local exposure = require "engine.hooks.exposure"
 local model = require "engine.read.model"
+local tables = require "engine.tables"
 
 local hooks = {}
 
@@ -31,11 +32,7 @@ local function fail(plan, goal, text, ...)
 end
 
 local function list_keys(map)
-  local names = {}
-  for name in pairs(map) do
-    names[#names + 1] = name
-  end
-  return table.concat(names, ", ")
+  return table.concat(tables.sorted_keys(map), ", ")
 end
 
 local function is_name(item)
@@ -331,13 +328,7 @@ end
 ---@type fun(plan: engine.Plan, m: engine.Member)
 local function expose_member(plan, m)
   if m.labels then
-    local tags = {}
-    for _, source in ipairs{ m.labels, m.tags } do
-      for name, value in pairs(source) do
-        tags[name] = value
-      end
-    end
-    m.tags = tags
+    m.tags = tables.merge(m.labels, m.tags)
   end
   if m.maintenance then
     m.maintenance = plan.cluster:member(m.id).maintenance

@@ -4,6 +4,7 @@
 -- Only `with` loads this module. The core relies on that to tell whether a policy has rules.
 
 local rule_list = require "engine.liveness.rule_list"
+local tables = require "engine.tables"
 
 local move_rules = {}
 
@@ -35,16 +36,6 @@ local function fail(format, ...)
   error("rebalance: " .. format:format(...), 0)
 end
 
----@type fun(value: any): boolean
-local function is_cause(value)
-  for _, cause in ipairs(CAUSES) do
-    if cause == value then
-      return true
-    end
-  end
-  return false
-end
-
 ---@type fun(rule: engine.Rule)
 local function validate_causes(rule)
   local causes = rule.causes or DEFAULT_CAUSES
@@ -53,7 +44,7 @@ local function validate_causes(rule)
     fail('`causes` of the rule %s must be a list such as { "drain", "balance" }', rule.name)
   end
   for _, cause in pairs(causes) do
-    if not is_cause(cause) then
+    if not tables.contains(CAUSES, cause) then
       fail("the rule %s has the unknown cause '%s'; expected %s", rule.name, tostring(cause),
         table.concat(CAUSES, ", "))
     end
@@ -79,18 +70,6 @@ local function validate(rule, position)
     fail("`causes` of the rule %s has no effect, because `copy_rate` limits all moves to a broker", rule.name)
   end
   validate_causes(rule)
-end
-
----Two rules may share a parameter. A rule must not change the default of another by accident.
----@type fun(params: table, rule: engine.Rule)
-local function add_params(params, rule)
-  for name, default in pairs(rule.params or {}) do
-    if params[name] ~= nil and params[name] ~= default then
-      fail("the rule %s declares the parameter %s, which the policy already has; to change its default, set "
-        .. "params.%s of the policy", rule.name, name, name)
-    end
-    params[name] = default
-  end
 end
 
 ---Returns the rules that have the hook, by cause.
@@ -128,12 +107,14 @@ local function build(base, earlier, ...)
   for position = 1, added.n do
     local rule = added[position]
     validate(rule, position)
-    for _, other in ipairs(rules) do
-      if other.name == rule.name then
-        fail("two rules have the name %s", rule.name)
-      end
+    if tables.find(rules, "name", rule.name) then
+      fail("two rules have the name %s", rule.name)
     end
-    add_params(base.params, rule)
+    local taken = rule_list.add_params(base.params, rule)
+    if taken then
+      fail("the rule %s declares the parameter %s, which the policy already has; to change its default, set "
+        .. "params.%s of the policy", rule.name, taken, taken)
+    end
     table.insert(rules, rule)
   end
 

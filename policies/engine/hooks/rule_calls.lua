@@ -4,6 +4,7 @@
 
 local budget = require "engine.budget"
 local model = require "engine.read.model"
+local tables = require "engine.tables"
 
 local rule_calls = {}
 
@@ -78,15 +79,6 @@ function rule_calls.new(plan, set)
   return calls
 end
 
----@type fun(map: table?): table
-local function copy(map)
-  local result = {}
-  for key, value in pairs(map or {}) do
-    result[key] = value
-  end
-  return result
-end
-
 ---As in a goal, a label stands in for a missing tag, `stats` is never nil, and the counts include the moves so far.
 ---@type fun(plan: engine.Plan, m: engine.Member?): table?
 local function show_member(plan, m)
@@ -98,10 +90,7 @@ local function show_member(plan, m)
     local record = plan.cluster:member(m.id)
     record.labels = rawget(record, "labels") or {}
     record.stats = rawget(record, "stats") or {}
-    record.tags = copy(record.labels)
-    for name, value in pairs(m.tags) do
-      record.tags[name] = value
-    end
+    record.tags = tables.merge(record.labels, m.tags)
     record.site = m.site
     members[m] = record
     budget.charge(plan.budget, MEMBER_WORK)
@@ -118,8 +107,8 @@ rule_calls.show_member = show_member
 ---@type fun(plan: engine.Plan, move: engine.Move|engine.Need, cause: string, goal: string?): engine.RuleMove
 local function show_move(plan, move, cause, goal)
   local p = move.p
-  return { cause = cause, goal = goal, topic = p.topic, partition = p.partition, labels = copy(p.labels),
-    bytes = p.bytes, stats = copy(p.stats), rejects_writes = model.rejects_writes(plan, p),
+  return { cause = cause, goal = goal, topic = p.topic, partition = p.partition, labels = tables.merge(p.labels),
+    bytes = p.bytes, stats = tables.merge(p.stats), rejects_writes = model.rejects_writes(plan, p),
     from = show_member(plan, move.from), to = show_member(plan, move.to), source = show_member(plan, p.leader) }
 end
 

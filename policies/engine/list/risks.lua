@@ -5,6 +5,7 @@
 local causes = require "engine.admit.causes"
 local clock = require "engine.clock"
 local model = require "engine.read.model"
+local tables = require "engine.tables"
 
 local risks = {}
 
@@ -78,16 +79,6 @@ local function add_stalled(plan, record, seconds)
     end
     table.insert(record.stalled[name], replica)
   end
-end
-
----@type fun(plan: engine.Plan): boolean
-local function may_goals_rebuild(plan)
-  for _, goal in ipairs(plan.rules) do
-    if goal.is_hard then
-      return not causes.is_held(plan, causes.BY_NAME.rebuild)
-    end
-  end
-  return false
 end
 
 ---Returns replace_dead_after_s, or 0 for never. Its default does not apply to a plan for Kafka, whose operator names
@@ -189,7 +180,7 @@ function risks.read(plan)
   end
   ---@type engine.Risks
   local record = { groups = {}, causes = {}, is_candidate = {}, stalled = {}, stalled_list = {}, is_site_down = {} }
-  local has_goals = may_goals_rebuild(plan)
+  local has_goals = tables.find(plan.rules, "is_hard") ~= nil and not causes.is_held(plan, causes.BY_NAME.rebuild)
   local ids, batches = sort_dead_members(plan, record, has_goals)
   local stall_limit = find_stall_limit(plan, has_goals)
   add_samples(plan, record, ids, #plan.members)

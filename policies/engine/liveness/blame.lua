@@ -3,6 +3,7 @@
 
 local causes = require "rules.causes"
 local rule_list = require "engine.liveness.rule_list"
+local tables = require "engine.tables"
 
 local blame = {}
 
@@ -33,7 +34,7 @@ local function validate(verdict, hook)
     end
   end
   if verdict.blame and not BLAMES[hook][verdict.blame] then
-    local choices = table.concat(rule_list.sorted_keys(BLAMES[hook]), " or ")
+    local choices = table.concat(tables.sorted_keys(BLAMES[hook]), " or ")
     error(("%s cannot blame '%s'; expected %s"):format(hook, verdict.blame, choices), 0)
   end
   if verdict.unready and hook == "decide_shard" then
@@ -48,13 +49,9 @@ end
 ---Returns the policy's rules, and then the built-in rules for shards that it does not replace by name.
 ---@type fun(policy: liveness.Policy): table[]
 local function list_rules(policy)
-  local rules, is_taken = {}, {}
-  for _, rule in ipairs(policy.rules) do
-    table.insert(rules, rule)
-    is_taken[rule.name] = true
-  end
+  local rules = table.move(policy.rules, 1, #policy.rules, 1, {})
   for _, name in ipairs(rule_list.SHARD_RULES) do
-    if not is_taken[name] then
+    if not tables.find(policy.rules, "name", name) then
       table.insert(rules, (require("rules." .. name)))
     end
   end

@@ -2,6 +2,7 @@
 -- What the core calls to load, describe and run a liveness policy. See src/control/calls/liveness.c.
 
 local rule_list = require "engine.liveness.rule_list"
+local tables = require "engine.tables"
 local verdicts = require "engine.liveness.verdicts"
 
 local liveness = {}
@@ -19,14 +20,6 @@ end
 ---@type fun(policy: table)
 function liveness.complete(policy)
   rule_list.complete(policy, policy.defaults and policy or require "shipped.liveness")
-end
-
--- As for the goals of a layout, the tags of the member under review include its labels.
-local function add_labels_to_tags(member)
-  member.tags = member.tags or {}
-  for name, value in pairs(member.labels or {}) do
-    member.tags[name] = member.tags[name] or value
-  end
 end
 
 ---Gives the member the counts that it has in a goal.
@@ -56,21 +49,12 @@ end
 local function bind(combine, policy)
   local params = policy.params -- During a call, the policy has those of the member instead.
   return function(cluster, member, evidence, enter)
-    add_labels_to_tags(member)
+    member.tags = tables.merge(member.labels, member.tags) -- As in a goal, a label stands in for a missing tag.
     add_counts(cluster, member)
     name_measure(cluster, evidence.set_aside)
     return combine(policy.rules, { cluster = cluster, member = member, evidence = evidence, params = params,
       defaults = policy.defaults(cluster), enter = enter, policy = policy })
   end
-end
-
-local function has_hook(rules, hook)
-  for _, rule in ipairs(rules) do
-    if rule[hook] then
-      return true
-    end
-  end
-  return false
 end
 
 ---Returns the functions `decide` and `decide_dead` that run a policy's rules, or nil if it is not a liveness policy.
@@ -80,7 +64,7 @@ function liveness.open(policy)
     return nil
   end
   local parts = { decide = bind(verdicts.on_suspect, policy) }
-  if has_hook(policy.rules, "decide_dead") then
+  if tables.find(policy.rules, "decide_dead") then
     parts.decide_dead = bind(verdicts.on_dead, policy)
   end
   return parts
@@ -98,12 +82,9 @@ end
 
 -- A rule of the user's may have the name of the built-in one that it replaces, so this compares the tables.
 local function list_own_rules(rules)
-  local is_built_in, own = {}, {}
-  for _, rule in ipairs(require("shipped.liveness").rules) do
-    is_built_in[rule] = true
-  end
+  local own = {}
   for _, rule in ipairs(rules) do
-    if not is_built_in[rule] then
+    if not tables.contains(require("shipped.liveness").rules, rule) then
       table.insert(own, rule)
     end
   end
@@ -124,8 +105,8 @@ function liveness.describe(policy, fields)
   for i, rule in ipairs(own) do
     fields.own_rules[i] = rule.name
   end
-  fields.sees_shards = has_hook(own, "decide_shard") or has_hook(own, "decide_worker") or nil
-  fields.sees_dead = has_hook(policy.rules, "decide_dead") or nil
+  fields.sees_shards = (tables.find(own, "decide_shard") or tables.find(own, "decide_worker")) and true
+  fields.sees_dead = tables.find(policy.rules, "decide_dead") and true
 end
 
 return liveness

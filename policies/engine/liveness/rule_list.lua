@@ -1,6 +1,8 @@
 --!veena 2
 -- Builds and validates the list of rules of a liveness policy, and its parameters.
 
+local tables = require "engine.tables"
+
 local rule_list = {}
 
 -- The built-in rules for the failures of shards. They follow those of any policy that has no rule of the same name.
@@ -34,16 +36,6 @@ local function fail(format, ...)
   error("liveness: " .. format:format(...), 0)
 end
 
----@type fun(map: table): string[]
-function rule_list.sorted_keys(map)
-  local names = {}
-  for name in pairs(map) do
-    table.insert(names, tostring(name))
-  end
-  table.sort(names)
-  return names
-end
-
 ---Returns what is wrong with a rule's overrides of these parameters, or nil.
 ---@type fun(overrides: any, params: table): string?
 function rule_list.check_overrides(overrides, params)
@@ -53,7 +45,7 @@ function rule_list.check_overrides(overrides, params)
   for name, value in pairs(overrides) do
     if params[name] == nil then
       return ("`overrides` has the unknown parameter '%s'; expected one of: %s")
-        :format(tostring(name), table.concat(rule_list.sorted_keys(params), ", "))
+        :format(tostring(name), table.concat(tables.sorted_keys(params), ", "))
     elseif type(value) ~= type(params[name]) then
       return ("the override of %s is a %s; expected a %s"):format(name, type(value), type(params[name]))
     end
@@ -96,17 +88,17 @@ local function check_rules(rules, count)
   end
 end
 
--- Two rules may share a parameter. A rule must not change the default of another by accident.
-local function add_params(params, rules)
-  for _, rule in ipairs(rules) do
-    for name, default in pairs(rule.params or {}) do
-      if params[name] ~= nil and params[name] ~= default then
-        fail("the rule %s declares the parameter %s, which the policy already has; to change it, use `overrides`",
-          rule.name, name)
-      end
-      params[name] = default
+---Adds the rule's parameters, which it may share with another rule. It must not change a default by accident, so this
+---stops at a parameter that has another one, and returns its name. The rules of the rebalance use it too.
+---@type fun(params: table, rule: liveness.Rule|engine.Rule): string?
+function rule_list.add_params(params, rule)
+  for name, default in pairs(rule.params or {}) do
+    if params[name] ~= nil and params[name] ~= default then
+      return name
     end
+    params[name] = default
   end
+  return nil
 end
 
 ---Validates the rules, and adds their parameters to the policy. The built-in rules need their parameters in any list.
@@ -125,7 +117,13 @@ function rule_list.complete(policy, built_in)
       policy.params[name] = default
     end
   end
-  add_params(policy.params, policy.rules)
+  for _, rule in ipairs(policy.rules) do
+    local taken = rule_list.add_params(policy.params, rule)
+    if taken then
+      fail("the rule %s declares the parameter %s, which the policy already has; to change it, use `overrides`",
+        rule.name, taken)
+    end
+  end
   for _, rule in ipairs(policy.rules) do
     local problem = type(rule.overrides) == "table" and rule_list.check_overrides(rule.overrides, policy.params)
     if problem then
@@ -147,24 +145,6 @@ function rule_list.check_params(params)
   return true
 end
 
-local function find_rule(rules, name)
-  for position, rule in ipairs(rules) do
-    if rule.name == name then
-      return position
-    end
-  end
-end
-
----@type fun(name: string): boolean
-local function is_shard_rule(name)
-  for _, built_in in ipairs(rule_list.SHARD_RULES) do
-    if name == built_in then
-      return true
-    end
-  end
-  return false
-end
-
 -- A rule without a hook only makes sense as the way to drop a rule. One that only has overrides must not take the place
 -- of the rule that would read them.
 local function check_purpose(rule, is_replacement)
@@ -183,8 +163,8 @@ function rule_list.extend(base, ...)
   local added, kept = {}, table.move(base.rules, 1, #base.rules, 1, {})
   check_rules(given, given.n)
   for _, rule in ipairs(given) do
-    local position = find_rule(kept, rule.name)
-    check_purpose(rule, position ~= nil or is_shard_rule(rule.name))
+    local position = tables.find(kept, "name", rule.name)
+    check_purpose(rule, position ~= nil or tables.contains(rule_list.SHARD_RULES, rule.name))
     if position then
       kept[position] = rule
     else

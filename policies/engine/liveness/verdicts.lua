@@ -2,6 +2,7 @@
 -- Runs the rules of a liveness policy for one member, and combines their verdicts.
 
 local rule_list = require "engine.liveness.rule_list"
+local tables = require "engine.tables"
 
 local verdicts = {}
 
@@ -80,7 +81,7 @@ end
 -- An operator who reads "the limit is 10" needs to know which rule has set that limit.
 local function describe_overrides(rule, used)
   local note = ""
-  for _, name in ipairs(rule_list.sorted_keys(used)) do
+  for _, name in ipairs(tables.sorted_keys(used)) do
     if used[name] ~= rule.name then
       note = ("%s; %s is set by the rule %s"):format(note, name, used[name])
     end
@@ -97,12 +98,7 @@ local function annotate(value, note)
   elseif type(value) ~= "table" or type(value.reason) ~= "string" then
     return value
   end
-  local copy = {}
-  for field, content in pairs(value) do
-    copy[field] = content
-  end
-  copy.reason = value.reason .. note
-  return copy
+  return tables.merge(value, { reason = value.reason .. note })
 end
 
 -- `main` is the field that `reason` explains: `dead`, or for a dead member `remove`. The reason is that of the rule

@@ -7,6 +7,7 @@ local changes = require "engine.admit.changes"
 local model = require "engine.read.model"
 local objections = require "engine.search.objections"
 local slots = require "engine.admit.slots"
+local tables = require "engine.tables"
 
 local flight = {}
 
@@ -243,20 +244,9 @@ local function review_surplus(plan, p)
   end
 end
 
----@type fun(plan: engine.Plan): boolean
-local function has_draining_member(plan)
-  local members = plan.members
-  for i = 1, #members do
-    if members[i].draining then
-      return true
-    end
-  end
-  return false
-end
-
 ---@type fun(plan: engine.Plan)
 function flight.review_moves(plan)
-  plan.flight = { is_copying = {}, is_leaving = {}, has_drain = has_draining_member(plan) }
+  plan.flight = { is_copying = {}, is_leaving = {}, has_drain = tables.find(plan.members, "draining") ~= nil }
   for _, a in ipairs(plan.cluster:moves()) do
     review_move(plan, model.partition(plan, a.topic, a.partition, a))
   end

@@ -164,16 +164,6 @@ local function is_default_order(order)
   return true
 end
 
----@type fun(plan: engine.Plan): boolean
-local function concerns_leaders(plan)
-  for _, goal in ipairs(plan.goals) do
-    if goal.leader_cost then
-      return true
-    end
-  end
-  return false
-end
-
 ---Reads the options and the goals, which depend neither on the members nor on a topic.
 ---@type fun(cluster: table, role: string, params: table): engine.Plan
 local function start_plan(cluster, role, params)
@@ -248,7 +238,7 @@ function goals.new_plan(cluster, role, params, extra, read_shortlist)
   local plan = prepared_plan or start_plan(cluster, role, params)
   prepared_plan = nil
   plan.is_calm = extra and extra.calm
-  if role == "elect" and not concerns_leaders(plan) then
+  if role == "elect" and not require("engine.tables").find(plan.goals, "leader_cost") then
     return nil ---@diagnostic disable-line: return-type-mismatch
   end
   local is_detailed = role ~= "place" or plan.has_hooks or plan.is_detailed

@@ -3,6 +3,7 @@
 
 local clock = require "engine.clock"
 local model = require "engine.read.model"
+local objections = require "engine.search.objections"
 
 local needless = {}
 
@@ -47,7 +48,6 @@ local function is_forbidden(plan, move)
   local p = move.p
   local from = assert(move.from)
   local members = p.members
-  local is_refused = p.pool ~= nil and p.pool ~= from.pool
   p.members = { from }
   for _, m in ipairs(members) do
     if m ~= move.to then
@@ -55,9 +55,7 @@ local function is_forbidden(plan, move)
     end
   end
   model.account(p, move.to, -1)
-  for _, goal in ipairs(plan.rules) do
-    is_refused = is_refused or goal.is_hard and goal.forbids(plan, p, from, from) or false
-  end
+  local is_refused = p.pool ~= nil and p.pool ~= from.pool or objections.forbids_holder(plan, p, from)
   model.account(p, move.to, 1)
   p.members = members
   return is_refused or p.errors ~= nil

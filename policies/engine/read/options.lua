@@ -113,11 +113,7 @@ end
 ---@type fun(order: any[]): boolean, string?
 function options.check_order(order)
   for _, entry in ipairs(order) do
-    local is_known = false
-    for _, name in ipairs(options.GOAL_ORDER) do
-      is_known = is_known or name == entry
-    end
-    if not is_known then
+    if not require("engine.tables").contains(options.GOAL_ORDER, entry) then
       local names = table.concat(options.GOAL_ORDER, ", ")
       return false, ("unknown goal '%s'; expected one of %s. Your own goals belong in the layout"):format(entry, names)
     end

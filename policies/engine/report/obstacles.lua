@@ -57,23 +57,15 @@ local by_error = {}
 ---Returns the obstacle that stands for the goal of that name.
 ---@type fun(name: string): engine.Obstacle
 function obstacles.of_goal(name)
-  local obstacle = by_goal[name]
-  if not obstacle then
-    obstacle = { code = "goal", name = name }
-    by_goal[name] = obstacle
-  end
-  return obstacle
+  by_goal[name] = by_goal[name] or { code = "goal", name = name }
+  return by_goal[name]
 end
 
 ---Returns the obstacle that stands for an error in a hook.
 ---@type fun(message: string): engine.Obstacle
 function obstacles.of_error(message)
-  local obstacle = by_error[message]
-  if not obstacle then
-    obstacle = { code = "hook_error", name = message }
-    by_error[message] = obstacle
-  end
-  return obstacle
+  by_error[message] = by_error[message] or { code = "hook_error", name = message }
+  return by_error[message]
 end
 
 -- The built-in goals that the searches know

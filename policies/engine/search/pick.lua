@@ -131,39 +131,21 @@ function pick.new_range(least, most)
   return { least = least, most = most, below = -math.huge, above = math.huge }
 end
 
----Returns true if the range includes the load.
----@type fun(range: engine.LoadRange, load: number): boolean
-function pick.is_in_range(range, load)
-  if load < range.least then
-    if load > range.below then
-      range.below = load
+---Returns true if the range includes a load between the two, and otherwise notes how close they come to it.
+---@type fun(range: engine.LoadRange, lightest: number, heaviest: number): boolean
+function pick.overlaps(range, lightest, heaviest)
+  if heaviest < range.least then
+    if heaviest > range.below then
+      range.below = heaviest
     end
     return false
-  elseif load > range.most then
-    if load < range.above then
-      range.above = load
+  elseif lightest > range.most then
+    if lightest < range.above then
+      range.above = lightest
     end
     return false
   end
   return true
-end
-
----Notes in the query how close the skipped topics come to its range of loads.
----@type fun(query: engine.Query, entry: engine.Holding): boolean
-local function is_out_of_range(query, entry)
-  local range = query.range --[[@as engine.LoadRange]]
-  if entry.heaviest < range.least then
-    if entry.heaviest > range.below then
-      range.below = entry.heaviest
-    end
-    return true
-  elseif entry.lightest > range.most then
-    if entry.lightest < range.above then
-      range.above = entry.lightest
-    end
-    return true
-  end
-  return false
 end
 
 ---Groups the topics by pick.topic_gap. Returns the groups, and the gaps in ascending order.
@@ -176,10 +158,10 @@ local function group_by_gap(plan, holdings, query)
   local replicated = query.replicated
   local least_gap = query.least_gap or -math.huge
   local is_ordered = not query.looks
-  local has_range = query.range ~= nil
+  local range = query.range
   local by_gap = {}
   local gaps = {}
-  if has_range then
+  if range then
     model.weigh(plan, holdings)
   end
   charge(plan.budget, 100 + 45 * #entries)
@@ -192,7 +174,7 @@ local function group_by_gap(plan, holdings, query)
         gap = (#entry + (from.change[topic] or 0) - 0.5) / from.weight
           - (#(held_by_target[topic] or "") + (to.change[topic] or 0) + 0.5) / to.weight + 1
       end
-      if gap >= least_gap and not (has_range and is_out_of_range(query, entry)) then
+      if gap >= least_gap and (not range or pick.overlaps(range, entry.lightest, entry.heaviest)) then
         local group = by_gap[gap]
         if group then
           group[#group + 1] = entry
@@ -244,7 +226,7 @@ local function search_ranking(plan, ranking, query)
       local gap = pick.topic_gap(plan, entry.topic, from, to)
       if gap < ranking.gap then
         rank_again(ranking, query, entry, gap)
-      elseif not (query.range and entry.lightest and is_out_of_range(query, entry)) then
+      elseif not (query.range and entry.lightest) or pick.overlaps(query.range, entry.lightest, entry.heaviest) then
         local p = pick.in_topic(plan, entry, query)
         if p or query.gave_up then
           ranking.last = entry

@@ -304,10 +304,14 @@ end
 
 -- The workers follow the brokers' settings, except that max_transfers limits their moves.
 local function load_groups(fleet, cluster)
-  local groups, settings = {}, nil
+  local groups, settings, max_moves = {}, nil, nil
   for i, description in ipairs(fleet.worker_groups or {}) do
     settings = settings or spec.json((spec.describe(cluster, ""))).settings
+    max_moves = max_moves or settings.max_moves
     settings.max_moves = description.settings.max_moves
+    if max_moves == 0 or settings.max_moves == 0 then -- That value switches the rebalance off for them too.
+      settings.max_moves = max_moves
+    end
     description.settings = settings
     groups[i] = try(spec.cluster, description)
   end

@@ -214,7 +214,12 @@ local function show_workers(r, all, is_for_person)
       add("no successor", "%s of %s", plural(m.replicas, "shard"), m.id)
     end
   end
-  add("result", "%s: %s", name_result(r), is_for_person and r.summary or r.reason)
+  local reason = is_for_person and r.summary or r.reason
+  if r.held and r.state == "held" then -- The reason begins with that word.
+    add("result", "%s", reason)
+  else
+    add("result", "%s: %s", name_result(r), reason)
+  end
   output.facts(facts)
 end
 

@@ -262,6 +262,76 @@ describe("a fleet that has rested for an hour", function()
   end)
 end)
 
+describe("the round of an event", function()
+  ---@type fun(workers: table, value: integer)
+  local function set_label(workers, value)
+    local labels = { ticket = tostring(value) }
+    workers:with{ members = { { id = "w2", kind = "worker", stats = { cpu = 1.5 }, labels = labels } } }
+  end
+
+  ---Returns a timeline of twelve workers with eight shards each, which has run for two hours.
+  ---@type fun(options: table): table, table[]
+  local function start_dozen(options)
+    local d = dice.new(options.seed)
+    local description = { members = {}, topics = { { name = "jobs", partitions = 96 } }, assignments = {} }
+    for i = 1, 12 do
+      description.members[i] = { id = "w" .. i, kind = "worker", stats = { cpu = 1.5 } }
+    end
+    for i = 1, 96 do
+      description.assignments[i] = { topic = "jobs", partition = i - 1, owner_id = "w" .. i % 12 + 1,
+        stats = { cpu = 0.5 * math.exp(0.2 * d:normal()) } }
+    end
+    return veena.timeline(BY_CPU, veena.cluster(description), { brokers = options }):advance(2 * HOUR_S),
+      description.members
+  end
+
+  for seed = 1, SEEDS do
+    it("does not chase bursts, seed " .. seed, function()
+      local timeline = start_dozen{ seed = seed, noise = 0.1, burst = 3 }
+      local before = #timeline.report.moves
+      for i = 1, 4 do
+        set_label(timeline, i)
+        timeline:advance(900)
+      end
+      local moves = #timeline.report.moves - before
+      assert(moves <= 4, moves) -- Noise can let an event's round even out the counts by one more move.
+    end)
+
+    it("moves hardly more than a worker's own shards when it restarts, seed " .. seed, function()
+      local timeline, members = start_dozen{ seed = seed, noise = 0.1 }
+      local before = #timeline.report.moves
+      for _, m in ipairs(members) do
+        timeline:stop(m.id):advance(20):recover(m.id):advance(100)
+      end
+      local moves = #timeline.report.moves - before
+      assert(moves <= 2.5 * 96, moves) -- Each shard leaves and returns.
+    end)
+  end
+
+  it("does not put off a slight imbalance, however often it comes", function()
+    local workers, loads = start{ noise = 0.1 }
+    heat(workers, loads, "w1", 1.35)
+    for i = 1, 15 do
+      set_label(workers, i)
+      workers:run(BY_CPU, 120)
+    end
+    assert(find_gap(workers) < 0.15, find_gap(workers))
+  end)
+
+  it("shows a move that a cooldown holds, and until when", function()
+    local description = describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }
+    description.now = 1800000000 -- 08:00 UTC
+    for _, a in ipairs(description.assignments) do
+      a.owner_id = a.partition < 4 and a.owner_id or "w1"
+      a.moved_at = description.now - 60
+    end
+    local plan = veena.try(veena.shipped("rebalance", { cooldown_s = 600 }), veena.cluster(description))
+    assert.same({}, plan.intents)
+    assert.same({ "balance", "it is blocked by cooldown_s until 08:09 UTC" },
+      { plan.queue.waits[1].cause, plan.queue.waits[1].reason })
+  end)
+end)
+
 describe("an imbalance that has not lasted yet", function()
   it("is shown with its moves, and with the time of their round", function()
     local c = start_waiting().cluster

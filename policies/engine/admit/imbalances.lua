@@ -49,6 +49,18 @@ function imbalances.find_gap(plan, goal, from, to)
   return 0, 0
 end
 
+---@type fun(goal: engine.Goal): boolean
+function imbalances.is_rate(goal)
+  return goal.find_gap ~= nil and goal.metric ~= "bytes"
+end
+
+---Returns true if the move is for a gap that a burst could have opened.
+---@type fun(plan: engine.Plan, goal: engine.Goal, move: engine.Move): boolean
+function imbalances.is_slight(plan, goal, move)
+  local gap, tolerance = imbalances.find_gap(plan, goal, move.from, move.to)
+  return sums.varies(move.p, goal.metric) and gap < imbalances.CLEAR * tolerance
+end
+
 ---Noise could explain a wish that would hardly narrow the gap in a rate. A later goal moves only as far as the earlier
 ---rates permit, so their noise could explain any wish that leaves half of its gap, and any wish for the counts.
 ---@type fun(plan: engine.Plan, wish: engine.Wish, gap: number, tolerance: number): boolean

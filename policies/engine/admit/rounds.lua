@@ -2,7 +2,7 @@
 -- Decides when the balance may move. It moves in *rounds*, which bound its moves whatever the goals and the load do.
 --
 --   * An event starts a round at once, also in the middle of another. Events are the changes of the members, the
---     settings and the policies.
+--     settings and the policies. That round leaves a rate alone until it finds a gap that noise cannot explain.
 --   * A change in the number of replicas or of eligible workers starts a round that leaves the load alone. So does a
 --     new Raft leader, if its predecessor was balancing.
 --   * A *tenant* is a stateless topic of one shard. One that comes or goes starts no round, and ends one that is idle,
@@ -39,6 +39,7 @@ local rounds = {}
 ---@field is_idle number it is open only to wait for reports
 ---@field covers_load number the goals for a load may move
 ---@field is_lasting number no event has started the round
+---@field is_proven number its imbalance has lasted, or it has found a gap in a rate that noise cannot explain
 ---@field left number the moves that it may still make
 ---@field planned number the moves that the last pass has planned for it
 ---@field active_at number when the round last had something to do, or until when it expects to
@@ -74,17 +75,20 @@ end
 local function open(plan, covers_load, is_lasting)
   local memory = plan.round.memory
   local waiting = memory.since > 0 and plan.goals[memory.goal]
+  local awaits_rate = waiting and imbalances.is_rate(waiting)
+  local is_under_way = memory.is_open == 1 and memory.is_idle == 0 and memory.is_proven == 1
   memory.began_at = waiting and memory.since or clock.stamp(plan)
   memory.is_open = 1
   memory.is_idle = 0
   memory.covers_load = covers_load
   memory.is_lasting = is_lasting and 1 or 0
+  memory.is_proven = (is_lasting or is_under_way or plan.options.balance_after_s == 0) and 1 or 0
   memory.left = fleet.count_replicas(plan) + #plan.members
   memory.active_at = clock.stamp(plan)
-  if covers_load > 0 and waiting and waiting.find_gap and waiting.metric ~= "bytes" then
+  if covers_load > 0 and awaits_rate then
     memory.active_at = memory.active_at + plan.options.average_s -- The averages lag, so more moves will follow.
   end
-  if covers_load > 0 or is_lasting then
+  if is_lasting or covers_load > 0 and not awaits_rate then -- Frequent events must not put off a slight imbalance.
     imbalances.take_timers(plan)
   end
 end
@@ -123,12 +127,15 @@ end
 function rounds.begin(plan)
   local memory = { digest = 0, tenants = 0, replicas = 0, eligible = 0, is_open = 0, is_idle = 0, covers_load = 0,
     is_lasting = 0, left = 0, planned = 0, active_at = 0, ended_at = 0, pause_s = 0, began_at = 0, since = 0,
-    due_at = 0, doubtful = 0, goal = 0, standing = 0 }
+    due_at = 0, doubtful = 0, goal = 0, standing = 0, is_proven = 0 }
   local is_known, started, digest, tenants, shards, standing = plan.cluster:engine_round(memory, plan.options)
   plan.round = { memory = memory, step = {}, holds = 0, wishes = {} }
   memory.left = math.max(0, memory.left - math.min(memory.planned, started))
   memory.planned = 0
   local has_clock_jumped = clock.is_before(plan, math.max(memory.since, memory.ended_at) - 1)
+  if has_clock_jumped then
+    imbalances.take_timers(plan)
+  end
   local replicas = shards or fleet.count_replicas(plan)
   -- A broken tenant makes its workers ineligible for a while, which must restart no other tenant.
   local has_other_counts = memory.replicas ~= replicas or tenants == 0 and memory.eligible ~= #plan.eligible
@@ -222,8 +229,14 @@ end
 ---Notes changes that the current step proposes. Returns true if they have to wait, and then they only take their slots.
 ---@type fun(plan: engine.Plan, moves: engine.Move[]): boolean?
 function rounds.holds(plan, moves)
-  table.move(moves, 1, #moves, #plan.round.step + 1, plan.round.step)
-  return plan.round.is_waiting
+  local round = plan.round
+  local needs_proof = round.is_counted and round.memory.is_proven == 0 and not (round.is_waiting or round.step[1])
+  if needs_proof and imbalances.is_rate(plan.goal) then
+    round.is_waiting = imbalances.is_slight(plan, plan.goal, moves[1])
+    round.memory.is_proven = round.is_waiting and 0 or 1
+  end
+  table.move(moves, 1, #moves, #round.step + 1, round.step)
+  return round.is_waiting
 end
 
 ---@type fun(plan: engine.Plan, move: engine.Move)

@@ -219,8 +219,9 @@ end
 -- ---- the queue ----
 
 ---Gives each postponed move its `code` and `reason`. Most of them share an obstacle, which is put into words once.
----@type fun(words: engine.Words, record: engine.Outcome)
-local function describe_postponed(words, record)
+---@type fun(plan: engine.Plan, words: engine.Words)
+local function describe_postponed(plan, words)
+  local record = plan.outcome
   local list = record.postponed
   local reasons = { [obstacles.MAX_MOVES] = "no move slot is free",
     [obstacles.ROUND] = record.round and describe_round(record) }
@@ -231,6 +232,10 @@ local function describe_postponed(words, record)
       reasons[obstacle] = reasons[obstacle] or ("it is blocked by " .. report.name_obstacle(obstacle, words))
       wait.code = obstacle.code
       wait.reason = reasons[obstacle]
+      if obstacle == obstacles.COOLDOWN then
+        local ends_at = (wait.moved_at or 0) + plan.options.cooldown_s
+        wait.reason = ("%s until %s"):format(wait.reason, clock.format(ends_at))
+      end
     else
       wait.code = "rule"
       wait.rule = wait.refusal.rule
@@ -246,7 +251,7 @@ local function describe_queue(plan, words)
   if plan.flight.has_drain or risks.groups[1] or next(risks.causes) then
     queue = require("engine.report.backlog").count(plan)
   end
-  describe_postponed(words, plan.outcome)
+  describe_postponed(plan, words)
   queue.waits = plan.outcome.postponed
   queue.rules = {}
   for i, hold in ipairs(plan.outcome.holds) do

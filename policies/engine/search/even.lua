@@ -59,6 +59,9 @@ local function try_pair(plan, measure, query)
     local gap = from[measure.field] / from[measure.scale] - to[measure.field] / to[measure.scale]
     if not measure.tolerance or gap > measure.tolerance then
       outcome.note(plan, obstacle, "%s", measure.describe(from, to))
+      if query.cooling then
+        outcome.postpone(plan, query.cooling, plan.cause.kind, obstacles.COOLDOWN)
+      end
     end
   end
   return false, is_final

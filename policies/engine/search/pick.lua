@@ -24,6 +24,7 @@ local pick = {}
 ---@field reserve? number the work to leave
 ---@field measure? engine.Measure a later query with the same measure may continue this one
 ---@field obstacle? engine.Obstacle
+---@field cooling? engine.Partition the first one that only its cooldown keeps from moving
 ---@field fallback? engine.Partition one that could move, but should stay if another can go
 ---@field gave_up? boolean
 ---@field seeks_obstacle? boolean nothing can move, so the result is the partition that has settled `obstacle`
@@ -76,6 +77,9 @@ local function is_movable(plan, p, query)
   if obstacle then
     if obstacle == obstacles.IN_FLIGHT or not query.obstacle or query.obstacle == obstacles.SITES then
       query.obstacle = obstacle
+    end
+    if obstacle == obstacles.COOLDOWN then
+      query.cooling = query.cooling or p
     end
     return query.seeks_obstacle == true and obstacle ~= obstacles.SITES
   end

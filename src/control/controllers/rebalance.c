@@ -213,15 +213,18 @@ static void run_plan(struct passes *p, struct view_scope *scope, struct backlog_
 	backlog_note_plan(p, queue, &plan);
 	const struct view_outcome outcome = plan.outcome; /* The first shards may replace the plan. */
 	view_set_period(&lv->view, outcome.average_s);
+	bool is_put_off = false; /* Its reason names moves, of which none starts. */
 	if (scope) {
 		add_first_shards(p, &plan);
 		const size_t wanted = plan.count;
 		pacing_trim_plan(&lv->view, &lv->arena, &plan);
 		p->deferred_moves += wanted - plan.count;
+		is_put_off = wanted > 0 && plan.count == 0 && !p->has_only_workers;
 	}
 	struct view_round round;
 	(void)view_get_round(&lv->view, &round);
-	const size_t started = is_worth_recording(p, &plan, &round) ? propose_plan(p, &plan, began_ns) : 0;
+	const size_t started =
+	    !is_put_off && is_worth_recording(p, &plan, &round) ? propose_plan(p, &plan, began_ns) : 0;
 	/* New topics do not even out the shards of existing ones, so a rollout of workers must not wait for creates. */
 	if (started > 0)
 		p->only_evens_counts &= !scope && outcome.only_evens_counts;

@@ -42,8 +42,10 @@ describe("the balance by CPU", function()
 		bursty = function() return math.random(3) == 1 and 1 or 0.01 end,
 	} do
 		harness.case(("leaves equal %s shards alone, and spreads hot ones"):format(name), CLUSTER, function(c)
-			local would_move = start(c)
-			for _ = 1, 20 do assert.is_false(would_move(3, cpu_of)) end
+			local would_move, fleet = start(c)
+			for _ = 1, 10 do assert.is_false(would_move(3, cpu_of)) end
+			fleet.sh:ok("veena policy set rebalance balance_after_s=0") -- From here on, only the tolerance decides.
+			for _ = 1, 10 do assert.is_false(would_move(3, cpu_of)) end
 			local hot = name == "idle" and 0.1 or 1
 			assert.is_true(would_move(200, function(worker, shard)
 				return cpu_of() + (worker == 1 and shard <= 3 and hot or 0)
@@ -72,6 +74,41 @@ describe("the balance by CPU", function()
 		sh:ok("veena simulate")
 		assert.matches(WAITS, sh:ok("veena decisions --kind rebalance --limit 1"))
 		sh:ok("veena policy set rebalance balance_after_s=1")
+		fleet:wait("the round has moved shards", function() return #fleet.workers[1].shards < 8 end)
+	end)
+
+	harness.case("previews the end of max_moves=0, and shows what a cooldown holds", CLUSTER, function(c)
+		local _, fleet = start(c)
+		local sh = fleet.sh
+		sh:ok("veena settings set max_moves=0")
+		sh:ok("veena control resume rebalance")
+		fleet:add_worker { "jobs" }
+		assert.matches("workers of jobs:.*\nmoves +0\n", sh:ok("veena simulate"))
+		assert.matches("workers of jobs:.*\nmoves +6\n", sh:ok("veena simulate --set max_moves=8"))
+		sh:ok("veena policy set rebalance cooldown_s=2000000000") -- A shard that has never moved counts from 1970.
+		sh:ok("veena settings set max_moves=8")
+		fleet:wait("why shows the cooldown", function()
+			local text = sh:ok("veena why jobs")
+			return text:find("cooldown_s until %d%d:%d%d UTC"), text
+		end)
+		fleet:wait("the decisions show it", function()
+			local text = sh:ok("veena decisions --kind rebalance --limit 1")
+			return text:find("cooldown_s"), text
+		end)
+	end)
+
+	local THREE = { nodes = 3, steady = true, auth = CLUSTER.auth, flags = { "--own-partitions", "off" } }
+	harness.case("starts a round on resuming, also if the leader was elected again during the pause", THREE, function(c)
+		local would_move, fleet = start(c)
+		local leader = fleet.node
+		local follower = c:follower()
+		assert.is_false(would_move(5, hot_on(nil)))
+		leader:post("/v1/cluster/leader", { to = follower.id }, 200)
+		fleet:wait("the follower leads", function() return c:leader() == follower end)
+		follower:post("/v1/cluster/leader", { to = leader.id }, 200)
+		fleet:wait("the first leader is back", function() return c:leader() == leader end)
+		assert.is_true(would_move(40, hot_on(1)))
+		fleet.sh:ok("veena control resume rebalance")
 		fleet:wait("the round has moved shards", function() return #fleet.workers[1].shards < 8 end)
 	end)
 

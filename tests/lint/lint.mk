@@ -109,11 +109,15 @@ openapi-responses:
 # The analyzers of clang and gcc see one file at a time, so they report false positives. tests/lint/analyze_known.lua
 # lists those with reasons. gcc's findings depend on its memory layout, so address randomisation is off.
 ANALYZED := $(patsubst %.c,$(B)/analyze/%.log,$(filter src/%.c,$(C_FILES)))
-ANALYZER_CHECKS := -*,clang-analyzer-*,-clang-analyzer-security.insecureAPI.DeprecatedOrUnsafeBufferHandling
+# Padding is no fault: a struct's fields are ordered for their readers.
+ANALYZER_CHECKS := -*,clang-analyzer-*,-clang-analyzer-security.insecureAPI.DeprecatedOrUnsafeBufferHandling, \
+	-clang-analyzer-optin.performance.Padding
+# clang's analyzer does not know C23's va_start, and would take every list for uninitialized.
+ANALYZER_FLAGS = $(TIDY_FLAGS) -D__builtin_c23_va_start=__builtin_va_start
 $(B)/analyze/%.log: %.c $(filter src/%.h,$(C_FILES))
 	@mkdir -p $(@D)
 	$(say) "ANALYZE $<"
-	$(Q)$(CLANG_TIDY) --quiet --config="{Checks: '$(ANALYZER_CHECKS)'}" $< -- $(TIDY_FLAGS) >$@.tmp 2>&1 && \
+	$(Q)$(CLANG_TIDY) --quiet --config="{Checks: '$(ANALYZER_CHECKS)'}" $< -- $(ANALYZER_FLAGS) >$@.tmp 2>&1 && \
 		$(NO_ASLR) $(CC) $(CFLAGS_common) -O1 -fanalyzer -c -o /dev/null $< >>$@.tmp 2>&1 && \
 		mv $@.tmp $@ || { cat $@.tmp; exit 1; }
 

@@ -13,7 +13,7 @@
 #define UNFIT_MAX 256   /* More shards than this fail to run only in an outage, or while a wave of moves starts. */
 
 /* How much the start of a shard shows about a new worker, from the best. */
-enum rank { RANK_HEALTHY = 1, RANK_RECOVERED, RANK_OFFLINE };
+enum rank { RANK_NONE, RANK_HEALTHY, RANK_RECOVERED, RANK_OFFLINE };
 
 static bool is_unready(const struct fsm_member *m)
 {
@@ -214,17 +214,17 @@ int view_first_shards(lua_State *L)
 	return 3;
 }
 
-/* 0 for a shard that is blamed, or is starting and may yet run. */
+/* RANK_NONE for a shard that is blamed, or is starting and may yet run. */
 static enum rank rank_shard(const struct cluster_view *v, struct str topic, uint32_t partition)
 {
 	const struct fsm_run run = fsm_get_run(v->txn, topic, partition);
 	struct fsm_shard_fault fault;
 	if (fsm_shard_is_blamed(v->txn, topic, partition))
-		return 0;
+		return RANK_NONE;
 	if (fsm_run_is_offline(&run))
 		return RANK_OFFLINE;
 	if (run.state != SHARD_RUNNING)
-		return 0;
+		return RANK_NONE;
 	return fsm_get_shard_fault(v->txn, topic, partition, v->steady_ms, &fault) ? RANK_RECOVERED : RANK_HEALTHY;
 }
 
@@ -244,7 +244,7 @@ static LUA_JUMPS void add_offers(lua_State *L, const struct cluster_view *v, str
 		const bool is_offered = owner && can_give(s, (size_t)(owner - s->rows), kept);
 		if (kept > 0 && !is_offered) /* It must not keep a worker from being barred from all the others. */
 			continue;
-		const enum rank rank = is_offered ? rank_shard(v, name, p) : 0;
+		const enum rank rank = is_offered ? rank_shard(v, name, p) : RANK_NONE;
 		lua_createtable(L, 0, 3);
 		lua_set_str(L, "topic", name);
 		lua_set_integer(L, "partition", p);

@@ -308,27 +308,35 @@ describe("the round of an event", function()
     end)
   end
 
-  it("does not put off a slight imbalance, however often it comes", function()
-    local workers, loads = start{ noise = 0.1 }
-    heat(workers, loads, "w1", 1.35)
-    for i = 1, 15 do
-      set_label(workers, i)
-      workers:run(BY_CPU, 120)
-    end
-    assert(find_gap(workers) < 0.15, find_gap(workers))
-  end)
+  for name, event in pairs{
+    ["a label changes"] = set_label,
+    ["a member is added before the others"] = function(workers, i)
+      workers:with{ members = { { id = "a" .. i, kind = "worker", cordoned = true } } }
+    end,
+  } do
+    it("does not put off a slight imbalance, however often " .. name, function()
+      local workers, loads = start{ noise = 0.1 }
+      heat(workers, loads, "w3", 1.35)
+      for i = 1, 15 do
+        event(workers, i)
+        workers:run(BY_CPU, 120)
+      end
+      assert.near(workers:load("w1", "cpu"), workers:load("w3", "cpu"), 0.6)
+    end)
+  end
 
-  it("shows a move that a cooldown holds, and until when", function()
+  it("shows the move that a cooldown frees first, and when", function()
     local description = describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }
     description.now = 1800000000 -- 08:00 UTC
     for _, a in ipairs(description.assignments) do
       a.owner_id = a.partition < 4 and a.owner_id or "w1"
-      a.moved_at = description.now - 60
+      a.moved_at = description.now - (a.partition == 6 and 60 or 10)
     end
     local plan = veena.try(veena.shipped("rebalance", { cooldown_s = 600 }), veena.cluster(description))
     assert.same({}, plan.intents)
-    assert.same({ "balance", "it is blocked by cooldown_s until 08:09 UTC" },
-      { plan.queue.waits[1].cause, plan.queue.waits[1].reason })
+    local wait = plan.queue.waits[1]
+    assert.same({ 1, 6, "it is blocked by cooldown_s until 08:09 UTC" },
+      { #plan.queue.waits, wait.partition, wait.reason })
   end)
 end)
 
@@ -422,6 +430,28 @@ describe("brokers", function()
     end
     return veena.brokers(veena.cluster(description), options)
   end
+
+  it("give new ones their share of a rate in the round that fills them with bytes", function()
+    local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "rate", tolerance = 0.25 }) }
+    for seed = 1, 4 do
+      local d = dice.new(seed << 24)
+      local loads = {}
+      for i = 1, 48 do
+        loads[i] = { bytes = 1e10 * math.exp(0.3 * d:normal()), rate = 1000 * math.exp(0.7 * d:normal()) }
+      end
+      local brokers = start_brokers(6, 3, loads, { seed = seed, noise = 0.05, report_s = 10, copy_rate = 1e10 })
+      brokers:run(policies, 1200)
+      for i = 7, 9 do
+        brokers:with{ members = { { id = "b" .. i, stats = { bytes = 0, capacity = 1e13 } } } }
+      end
+      brokers:run(policies, 240)
+      local rates = {}
+      for i = 1, 9 do
+        rates[i] = brokers:load("b" .. i, "rate")
+      end
+      assert(math.max(table.unpack(rates)) < 1.3 * math.min(table.unpack(rates)), table.concat(rates, " "))
+    end
+  end)
 
   it("do not chase bursts while a long copy is in flight", function()
     local loads = {}

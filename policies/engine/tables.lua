@@ -35,7 +35,7 @@ function tables.contains(list, value)
   return false
 end
 
----Returns the position of the first record whose `field` is set, or with `value` the first whose `field` has that value.
+---Returns the position of the first record whose `field` is set, or with `value` the first that has that value there.
 ---@type fun(records: table[], field: string, value: any): integer?
 function tables.find(records, field, value)
   for i = 1, #records do

@@ -67,7 +67,7 @@ function changes.admit(plan, change)
     local to = move.to
     p.busy = true
     if awaits_round then
-      slots.occupy(plan, p)
+      slots.occupy(plan, p, 1)
     elseif change.is_deferred and not change.refusal then
       slots.defer(plan, move, change.cause)
     elseif not change.refusal then

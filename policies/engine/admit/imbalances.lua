@@ -103,6 +103,10 @@ local function follow(plan, wish, timer)
   local to = wish.move and wish.move.to
   local gap, tolerance = imbalances.find_gap(plan, wish.goal, from, to)
   local doubtful = is_doubtful(plan, wish, gap, tolerance) and 1 or 0
+  if timer and from and to and plan.round.has_event then -- The members' indexes may have changed.
+    timer.from = from.index
+    timer.to = to.index
+  end
   if timer then
     local timed_gap = imbalances.find_gap(plan, wish.goal, plan.members[timer.from], plan.members[timer.to])
     timer.peak = math.max(timer.peak, timed_gap)

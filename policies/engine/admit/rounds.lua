@@ -53,6 +53,7 @@ local rounds = {}
 
 ---@class engine.Round
 ---@field memory engine.RoundMemory
+---@field has_event boolean
 ---@field is_suspended? boolean the round only waits for its last copies, after which some searches have yet to run
 ---@field is_waiting? boolean the changes of the current step have to wait
 ---@field has_run? boolean a step of the balance has run in this pass
@@ -71,18 +72,26 @@ local function balances_rate(plan)
   return plan.sums ~= nil or plan.leader_sums ~= nil or plan.options.metric ~= "bytes"
 end
 
+---@type fun(m: engine.Member): boolean
+local function is_empty(m)
+  return m.singles + m.replicas == 0 and not m.has_zero_weight
+end
+
 ---@type fun(plan: engine.Plan, covers_load: number, is_lasting: boolean)
 local function open(plan, covers_load, is_lasting)
   local memory = plan.round.memory
   local waiting = memory.since > 0 and plan.goals[memory.goal]
   local awaits_rate = waiting and imbalances.is_rate(waiting)
-  local is_under_way = memory.is_open == 1 and memory.is_idle == 0 and memory.is_proven == 1
+  local is_proven = is_lasting or memory.is_open == 1 and memory.is_idle == 0 and memory.is_proven == 1
+  for _, m in ipairs(fleet.is_of_workers(plan) and {} or plan.eligible) do
+    is_proven = is_proven or is_empty(m) -- Filling a new broker with bytes leaves only a slight gap in its rates.
+  end
   memory.began_at = waiting and memory.since or clock.stamp(plan)
   memory.is_open = 1
   memory.is_idle = 0
   memory.covers_load = covers_load
   memory.is_lasting = is_lasting and 1 or 0
-  memory.is_proven = (is_lasting or is_under_way or plan.options.balance_after_s == 0) and 1 or 0
+  memory.is_proven = (is_proven or plan.options.balance_after_s == 0) and 1 or 0
   memory.left = fleet.count_replicas(plan) + #plan.members
   memory.active_at = clock.stamp(plan)
   if covers_load > 0 and awaits_rate then
@@ -114,8 +123,8 @@ end
 ---@type fun(plan: engine.Plan): boolean
 local function was_balancing(plan)
   for _, m in ipairs(plan.eligible) do
-    local is_new = m.singles + m.replicas == 0 or clock.is_since_election(plan, plan.cluster:member(m.id).status_since)
-    if is_new and not m.has_zero_weight then
+    local has_joined = clock.is_since_election(plan, plan.cluster:member(m.id).status_since) and not m.has_zero_weight
+    if is_empty(m) or has_joined then
       return true
     end
   end
@@ -129,7 +138,7 @@ function rounds.begin(plan)
     is_lasting = 0, left = 0, planned = 0, active_at = 0, ended_at = 0, pause_s = 0, began_at = 0, since = 0,
     due_at = 0, doubtful = 0, goal = 0, standing = 0, is_proven = 0 }
   local is_known, started, digest, tenants, shards, standing = plan.cluster:engine_round(memory, plan.options)
-  plan.round = { memory = memory, step = {}, holds = 0, wishes = {} }
+  plan.round = { memory = memory, step = {}, holds = 0, wishes = {}, has_event = memory.digest ~= digest }
   memory.left = math.max(0, memory.left - math.min(memory.planned, started))
   memory.planned = 0
   local has_clock_jumped = clock.is_before(plan, math.max(memory.since, memory.ended_at) - 1)
@@ -148,7 +157,7 @@ function rounds.begin(plan)
   if not is_known and plan.options.balance_after_s > 0 and clock.is_new_leader(plan, fleet.REPORT_S) then
     open(plan, 0, false)
     memory.is_open = was_balancing(plan) and 1 or 0
-  elseif memory.digest ~= digest or plan.options.balance_after_s == 0 or has_clock_jumped then
+  elseif plan.round.has_event or plan.options.balance_after_s == 0 or has_clock_jumped then
     open(plan, 1, false)
     memory.ended_at = 0
   elseif memory.since > 0 and not clock.is_before(plan, find_start(plan)) then
@@ -246,7 +255,7 @@ local function undo(plan, move)
     plan.slots.transfers = plan.slots.transfers + 1
   else
     model.take_back(move)
-    slots.vacate(plan, move.p)
+    slots.occupy(plan, move.p, -1)
   end
   move.p.busy = false
   outcome.postpone(plan, move.p, plan.cause.kind, obstacles.ROUND)

@@ -167,21 +167,13 @@ end
 -- ---- taking slots ----
 
 ---Takes a slot for a copy of the partition, whether it is in flight, is aborted in this pass, starts or is deferred.
----@type fun(plan: engine.Plan, p: engine.Partition)
-function slots.occupy(plan, p)
+---With -1, it frees the slot of a move that only counted as made.
+---@type fun(plan: engine.Plan, p: engine.Partition, sign: integer)
+function slots.occupy(plan, p, sign)
   local record = plan.slots
-  record.moves = record.moves - 1
-  record.moving = record.moving + 1
-  record.bytes = record.bytes + p.bytes
-end
-
----Frees the slot of a move that only counted as made.
----@type fun(plan: engine.Plan, p: engine.Partition)
-function slots.vacate(plan, p)
-  local record = plan.slots
-  record.moves = record.moves + 1
-  record.moving = record.moving - 1
-  record.bytes = record.bytes - p.bytes
+  record.moves = record.moves - sign
+  record.moving = record.moving + sign
+  record.bytes = record.bytes + sign * p.bytes
 end
 
 ---Counts a move in flight that continues. If a repair may displace it, `list` says which kind it is, and `done` how
@@ -203,7 +195,7 @@ end
 ---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause)
 function slots.start(plan, move, cause)
   local record = plan.slots
-  slots.occupy(plan, move.p)
+  slots.occupy(plan, move.p, 1)
   count_copy(plan, move, 1)
   if cause.kind == "repair" then
     record.is_repairing[move.to] = true
@@ -218,7 +210,7 @@ end
 ---@type fun(plan: engine.Plan, move: engine.Move, cause: engine.Cause)
 function slots.defer(plan, move, cause)
   local record = plan.slots
-  slots.occupy(plan, move.p)
+  slots.occupy(plan, move.p, 1)
   table.insert(record.deferred, move)
   local is_for_repair = awaits_repair(plan, move, cause, true)
   local obstacle = obstacles.MEMBER_SHARE

@@ -37,17 +37,12 @@ local function list_brokers(plan)
   return brokers
 end
 
----@type fun(list: table): table
-local function copy_list(list)
-  return table.move(list, 1, #list, 1, {})
-end
-
 -- These are made on first use. They are copies, because hooks sort such lists and add to them.
 ---@type table<string, fun(plan: engine.Plan): table>
 local COPIED = {
   options = function(plan) return tables.merge(plan.options) end,
-  members = function(plan) return copy_list(plan.members) end,
-  eligible = function(plan) return copy_list(plan.eligible) end,
+  members = function(plan) return table.move(plan.members, 1, #plan.members, 1, {}) end,
+  eligible = function(plan) return table.move(plan.eligible, 1, #plan.eligible, 1, {}) end,
   by_id = function(plan) return tables.merge(plan.by_id) end,
 }
 

@@ -20,7 +20,7 @@ local flight = {}
 ---The view lists the partition at both members. The target's report may include part of it, which errs towards safety.
 ---@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member?)
 local function reserve(plan, p, to)
-  slots.occupy(plan, p)
+  slots.occupy(plan, p, 1)
   if to and to.bytes then
     to.bytes = to.bytes + p.bytes
   end

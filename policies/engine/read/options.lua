@@ -66,13 +66,8 @@ end
 ---@param is_placement boolean
 ---@return engine.Options
 function options.read(cluster, declared, overrides, params, is_placement)
-  local values = {}
+  local values = overrides and require("engine.tables").merge(declared) or {}
   local inherited = cluster.placement_overrides
-  if overrides then
-    for name, value in pairs(declared) do
-      values[name] = value
-    end
-  end
   for i = 1, #RULE_NAMES do
     local name = RULE_NAMES[i]
     local default = declared[name]

@@ -33,7 +33,7 @@ local outcome = {}
 ---@field partition integer
 ---@field cause string
 ---@field obstacle? engine.Obstacle
----@field moved_at? number when the partition last moved
+---@field record? engine.Assignment
 ---@field refusal? engine.Refusal
 ---@field code? string report.lua adds this field and the next two
 ---@field rule? string
@@ -60,7 +60,7 @@ function outcome.postpone(plan, p, cause, obstacle)
   local list = plan.outcome.postponed
   if #list < POSTPONED_MAX // 2 then
     list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle,
-      moved_at = p.record.moved_at }
+      record = p.record }
   end
 end
 

@@ -24,7 +24,7 @@ local pick = {}
 ---@field reserve? number the work to leave
 ---@field measure? engine.Measure a later query with the same measure may continue this one
 ---@field obstacle? engine.Obstacle
----@field cooling? engine.Partition the first one that only its cooldown keeps from moving
+---@field cooling? engine.Partition of those that only a cooldown holds, the one that is free first
 ---@field fallback? engine.Partition one that could move, but should stay if another can go
 ---@field gave_up? boolean
 ---@field seeks_obstacle? boolean nothing can move, so the result is the partition that has settled `obstacle`
@@ -78,8 +78,9 @@ local function is_movable(plan, p, query)
     if obstacle == obstacles.IN_FLIGHT or not query.obstacle or query.obstacle == obstacles.SITES then
       query.obstacle = obstacle
     end
-    if obstacle == obstacles.COOLDOWN then
-      query.cooling = query.cooling or p
+    local first = query.cooling
+    if obstacle == obstacles.COOLDOWN and (not first or (p.record.moved_at or 0) < (first.record.moved_at or 0)) then
+      query.cooling = p
     end
     return query.seeks_obstacle == true and obstacle ~= obstacles.SITES
   end

@@ -39,7 +39,7 @@ local rounds = {}
 ---@field is_idle number it is open only to wait for reports
 ---@field covers_load number the goals for a load may move
 ---@field is_lasting number no event has started the round
----@field is_proven number its imbalance has lasted, or it has found a gap in a rate that noise cannot explain
+---@field is_proven number it may move for a slight gap in a rate; `open` and `holds` decide that
 ---@field left number the moves that it may still make
 ---@field planned number the moves that the last pass has planned for it
 ---@field active_at number when the round last had something to do, or until when it expects to
@@ -236,6 +236,7 @@ function rounds.begin_step(plan)
 end
 
 ---Notes changes that the current step proposes. Returns true if they have to wait, and then they only take their slots.
+---The first move for a rate decides whether an event's round has found a gap that noise cannot explain.
 ---@type fun(plan: engine.Plan, moves: engine.Move[]): boolean?
 function rounds.holds(plan, moves)
   local round = plan.round

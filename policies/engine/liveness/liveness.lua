@@ -82,9 +82,9 @@ end
 
 -- A rule of the user's may have the name of the built-in one that it replaces, so this compares the tables.
 local function list_own_rules(rules)
-  local own = {}
+  local own, built_in = {}, require("shipped.liveness").rules
   for _, rule in ipairs(rules) do
-    if not tables.contains(require("shipped.liveness").rules, rule) then
+    if not tables.contains(built_in, rule) then
       table.insert(own, rule)
     end
   end

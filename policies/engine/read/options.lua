@@ -107,8 +107,9 @@ end
 ---Returns true, or false and what is wrong with the parameter `goals`.
 ---@type fun(order: any[]): boolean, string?
 function options.check_order(order)
+  local tables = require "engine.tables"
   for _, entry in ipairs(order) do
-    if not require("engine.tables").contains(options.GOAL_ORDER, entry) then
+    if not tables.contains(options.GOAL_ORDER, entry) then
       local names = table.concat(options.GOAL_ORDER, ", ")
       return false, ("unknown goal '%s'; expected one of %s. Your own goals belong in the layout"):format(entry, names)
     end

@@ -12,7 +12,7 @@ local outcome = {}
 ---@field settling? engine.Member a member whose reports do not show the recent moves yet
 ---@field round? { goal: engine.Goal, at: number } the imbalance that waits for a round, and when that starts
 ---@field postponed engine.Postponed[] the first moves that were due and have not started
----@field is_postponed table<string, boolean> the names of the partitions that a rule has held, by cause
+---@field is_postponed table<any, boolean> what a rule has held, by cause and name, and what a cooldown has, by record
 ---@field holds engine.Hold[] for each rule and cause
 ---@field held_count integer the moves of all those
 ---@field held_drains? table<engine.Member, { p: engine.Partition, refusal: engine.Refusal }> the first of each
@@ -33,7 +33,7 @@ local outcome = {}
 ---@field partition integer
 ---@field cause string
 ---@field obstacle? engine.Obstacle
----@field record? engine.Assignment
+---@field moved_at? number
 ---@field refusal? engine.Refusal
 ---@field code? string report.lua adds this field and the next two
 ---@field rule? string
@@ -60,7 +60,7 @@ function outcome.postpone(plan, p, cause, obstacle)
   local list = plan.outcome.postponed
   if #list < POSTPONED_MAX // 2 then
     list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle,
-      record = p.record }
+      moved_at = p.record.moved_at }
   end
 end
 

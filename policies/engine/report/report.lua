@@ -233,7 +233,7 @@ local function describe_postponed(plan, words)
       wait.code = obstacle.code
       wait.reason = reasons[obstacle]
       if obstacle == obstacles.COOLDOWN then
-        local ends_at = (wait.record.moved_at or 0) + plan.options.cooldown_s
+        local ends_at = (wait.moved_at or 0) + plan.options.cooldown_s
         wait.reason = ("%s until %s"):format(wait.reason, clock.format(ends_at))
       end
     else

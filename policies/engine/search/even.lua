@@ -9,7 +9,6 @@ local closed = require "engine.search.closed"
 local obstacles = require "engine.report.obstacles"
 local outcome = require "engine.report.outcome"
 local search = require "engine.search.search"
-local tables = require "engine.tables"
 
 local even = {}
 
@@ -60,7 +59,8 @@ local function try_pair(plan, measure, query)
     local gap = from[measure.field] / from[measure.scale] - to[measure.field] / to[measure.scale]
     if not measure.tolerance or gap > measure.tolerance then
       outcome.note(plan, obstacle, "%s", measure.describe(from, to))
-      if query.cooling and not tables.find(plan.outcome.postponed, "record", query.cooling.record) then
+      if query.cooling and not plan.outcome.is_postponed[query.cooling.record] then
+        plan.outcome.is_postponed[query.cooling.record] = true
         outcome.postpone(plan, query.cooling, plan.cause.kind, obstacles.COOLDOWN)
       end
     end

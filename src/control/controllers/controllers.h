@@ -29,10 +29,10 @@ void placement_prune(struct passes *p);                /* deletes assignments of
 void recovery_turn(struct passes *p, uint64_t now_ms); /* resumes held partitions */
 bool recovery_holds_partitions(const struct passes *p);
 bool recovery_freezes_assignments(const struct passes *p); /* after a rollback */
+void rebalance_note_pause(struct passes *p);               /* runs in every turn, before the rebalance */
 
 /* These run in the pass lane every second. */
 void supervisor_turn(struct passes *p, uint64_t now_ms); /* aborts stalled moves, and finishes replacements */
-void rebalance_note_pause(struct passes *p);
 void rebalance_log_rates(struct passes *p, bool is_urgent, uint64_t now_ms); /* the rules' copy rates */
 void minimums_turn(struct passes *p); /* lets wanted values of min_in_sync take effect */
 void obstacles_turn(struct passes *p, const struct fsm_moves *moves); /* replicates what blocks each drain */

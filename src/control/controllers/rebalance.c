@@ -165,8 +165,9 @@ static void continue_rollouts(struct passes *p)
 
 /* The last empty plan on record usually explains the brokers. One for workers is recorded only if moves wait, and only
  * once for each reason, because the plans would otherwise take turns and displace all other decisions. The brokers'
- * must then not follow it as if nothing were due. */
-static bool is_worth_recording(const struct passes *p, const struct plan_result *plan, struct view_round *round)
+ * must then not follow it as if nothing were due. `wanted` counts the plan's moves before their pacing. */
+static bool is_worth_recording(const struct passes *p, const struct plan_result *plan, size_t wanted,
+                               struct view_round *round)
 {
 	const uint64_t last_hash = round->reason_hash;
 	const bool has_waits = plan->outcome.queue && plan->outcome.queue->wait_count > 0;
@@ -174,6 +175,8 @@ static bool is_worth_recording(const struct passes *p, const struct plan_result 
 		return true;
 	if (!p->lane.lv.view.scope)
 		return !fleets_have_waiting_shards(&p->fleets) || !str_is(plan->reason, "balanced");
+	if (wanted > 0 && plan->count == 0)
+		return false; /* Its reason names moves, of which none starts. */
 	round->reason_hash = plan->count == 0 && has_waits ? fsm_hash(plan->reason) : 0;
 	return plan->count > 0 || (has_waits && round->reason_hash != last_hash);
 }
@@ -213,18 +216,16 @@ static void run_plan(struct passes *p, struct view_scope *scope, struct backlog_
 	backlog_note_plan(p, queue, &plan);
 	const struct view_outcome outcome = plan.outcome; /* The first shards may replace the plan. */
 	view_set_period(&lv->view, outcome.average_s);
-	bool is_put_off = false; /* Its reason names moves, of which none starts. */
+	size_t wanted = 0;
 	if (scope) {
 		add_first_shards(p, &plan);
-		const size_t wanted = plan.count;
+		wanted = plan.count;
 		pacing_trim_plan(&lv->view, &lv->arena, &plan);
 		p->deferred_moves += wanted - plan.count;
-		is_put_off = wanted > 0 && plan.count == 0 && !p->has_only_workers;
 	}
 	struct view_round round;
 	(void)view_get_round(&lv->view, &round);
-	const size_t started =
-	    !is_put_off && is_worth_recording(p, &plan, &round) ? propose_plan(p, &plan, began_ns) : 0;
+	const size_t started = is_worth_recording(p, &plan, wanted, &round) ? propose_plan(p, &plan, began_ns) : 0;
 	/* New topics do not even out the shards of existing ones, so a rollout of workers must not wait for creates. */
 	if (started > 0)
 		p->only_evens_counts &= !scope && outcome.only_evens_counts;

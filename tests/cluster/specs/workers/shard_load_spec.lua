@@ -97,6 +97,33 @@ describe("the balance by CPU", function()
 		end)
 	end)
 
+	harness.case("previews the moves that a rule holds", CLUSTER, function(c)
+		local _, fleet = start(c)
+		fleet.sh:write("frozen.lua", [[--!veena 2
+			return require("shipped.rebalance").with{ name = "frozen", may_start = function() return false end }]])
+		fleet.sh:ok("veena --yes policy push rebalance frozen.lua --no-check")
+		fleet:add_worker { "jobs" }
+		fleet.sh:ok("veena control resume rebalance")
+		local text = fleet.sh:ok("veena simulate"):match("workers of jobs:.*")
+		assert.matches("\nresult +held", text)
+		assert.not_matches("held: held", text)
+	end)
+
+	harness.case("records no plan whose moves all wait for a shard to start", CLUSTER, function(c)
+		local fleet = Fleet.build(c, Fleet.jobs(8))
+		fleet:add_worker { "jobs" }
+		fleet:wait("even", 8)
+		fleet.sh:write("held.lua", [[--!veena 2
+			return require("shipped.rebalance").with{ name = "first",
+				may_start = function(_, move) return move.partition > 0 end }]])
+		fleet.sh:ok("veena --yes policy push rebalance held.lua --no-check") -- Only a plan with waits is of interest.
+		local slow = fleet:add_worker({ "jobs" }, nil, { reports_states = true })
+		fleet:wait("a shard is starting", function() return slow.shards[1] end)
+		harness.proc.sleep_ms(3000) -- The rebalance plans the other moves again meanwhile.
+		assert.equal(1, #slow.shards)
+		assert.not_matches("nothing to do +%d+ moves", fleet.sh:ok("veena decisions --kind rebalance"))
+	end)
+
 	local THREE = { nodes = 3, steady = true, auth = CLUSTER.auth, flags = { "--own-partitions", "off" } }
 	harness.case("starts a round on resuming, also if the leader was elected again during the pause", THREE, function(c)
 		local would_move, fleet = start(c)

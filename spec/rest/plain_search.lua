@@ -111,6 +111,22 @@ function plain_search.find_move(fleet, c, noise)
   return nil
 end
 
+---Returns, for each metric, by how many tolerances the fullest member exceeds the emptiest.
+---@type fun(fleet: rest.Fleet, c: table, noise: number): number[]
+function plain_search.measure_gaps(fleet, c, noise)
+  local partitions = read_partitions(fleet, c)
+  local gaps = {}
+  for i, metric in ipairs(fleet.metrics) do
+    local sum = add_up(fleet, partitions, metric, noise)
+    local least, most = math.huge, 0.0
+    for _, load in pairs(sum.by_id) do
+      least, most = math.min(least, load), math.max(most, load)
+    end
+    gaps[i] = (most - least) / sum.tolerance
+  end
+  return gaps
+end
+
 -- ---- leaders ----
 
 ---Describes a transfer that evens out the totals, or one that corrects a skewed topic, alone or in exchange for

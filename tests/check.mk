@@ -84,7 +84,10 @@ LINTER_SPEC := tests/lint/lint_spec.lua
 # The policy specs take ten times as long under AddressSanitizer, so each file of spec/ is a program of its own. The
 # random fleets of rest_spec and of the policy checker would take too long even so.
 ASAN_SPECS := $(filter-out spec/rest_spec.lua spec/check_spec.lua,$(filter spec/%_spec.lua,$(FILES))) contrib/policies
-asan_spec_line = busted 1800 policies-asan/$(notdir $(1:.lua=)) LD_PRELOAD=$$(gcc -print-file-name=libasan.so) \
+# These spend their time in the engine's Lua, and reach hardly any C that the other specs do not. CI runs them on the
+# normal build, and `make faults` under AddressSanitizer too.
+ENGINE_SPECS := spec/balancer% spec/rounds_spec.lua spec/rebalance_rules_spec.lua
+asan_spec_line = busted 1800 policies-asan/$(notdir $(1:.lua=)) nice env LD_PRELOAD=$$(gcc -print-file-name=libasan.so) \
 	$(call LUA_PATHS,asan) $(BUSTED) --filter-out=checker $1
 
 # $1 patterns of the policy specs that do not run under AddressSanitizer. `nice` leaves the CPU to any clusters beside them.
@@ -133,7 +136,7 @@ counts 1800 simulator/sim nice $(B)/sim/simulator check
 counts 900 model/spin nice $(call model_run,short)
 $(call spec_line,1800,short,--tags=extended,-extended)
 $(go_race_line)
-$(call plan_analysis,spec/balancer%)
+$(call plan_analysis,$(ENGINE_SPECS))
 jobs 3
 $(journeys_line)
 $(call cluster_lines,1200,short,$(call starting_with,$(LONG_TAGGED_SPECS),$(TAGGED_SPECS)), \

@@ -337,6 +337,21 @@ describe("the round of an event", function()
     local wait = plan.queue.waits[1]
     assert.same({ 1, 6, "it is blocked by cooldown_s until 08:09 UTC" },
       { #plan.queue.waits, wait.partition, wait.reason })
+    assert.matches("; a cooldown ends at 08:09 UTC$", plan.reason)
+  end)
+
+  it("waits for a cooldown, and moves as soon as that ends", function()
+    local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "cpu", cooldown_s = 900 }) }
+    local description = describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }
+    description.now = 1800000000
+    for _, a in ipairs(description.assignments) do
+      a.owner_id = a.partition < 4 and a.owner_id or "w1"
+      a.moved_at = description.now
+    end
+    local workers = veena.brokers(veena.cluster(description), { report_s = 10 })
+    assert.same({}, workers:run(policies, 890).moves)
+    workers:run(policies, 70)
+    assert.same({ w1 = 2, w2 = 2, w3 = 2, w4 = 2 }, workers.cluster:holders("jobs"))
   end)
 end)
 
@@ -430,6 +445,25 @@ describe("brokers", function()
     end
     return veena.brokers(veena.cluster(description), options)
   end
+
+  it("do not chase bursts after an event because a rule keeps one of them empty", function()
+    local source = '--!veena 2\nreturn require("shipped.layout").with{ name = "no_x", '
+      .. 'forbids = function(_, _, m) return m.id == "x" end }'
+    local policies = { layout = veena.policy{ source = source },
+      rebalance = veena.shipped("rebalance", { metric = "rate" }) }
+    local d = dice.new(1 << 24)
+    local loads = {}
+    for i = 1, 60 do
+      loads[i] = { bytes = 1e9, rate = 1000 * math.exp(0.3 * d:normal()) }
+    end
+    local brokers = start_brokers(11, 3, loads, { seed = 1, noise = 0.1, burst = 3, copy_rate = 1e9 })
+    brokers:with{ members = { { id = "x", stats = { bytes = 0, capacity = 1e13 } } } }
+    brokers:run(policies, 1500)
+    for i = 1, 3 do
+      brokers:with{ settings = { max_transfers = 70 + i } }
+      assert.same({}, brokers:run(policies, 420).moves)
+    end
+  end)
 
   it("give new ones their share of a rate in the round that fills them with bytes", function()
     local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "rate", tolerance = 0.25 }) }

@@ -15,7 +15,7 @@ local imbalances = {}
 ---What a step would have done if it had not had to wait.
 ---@class engine.Wish
 ---@field goal engine.Goal
----@field move? engine.Move its first change; nil if the policy's rules have held them all
+---@field move? engine.Move its first change; nil if the policy's rules or a cooldown have held them all
 ---@field gain? number by how much its changes would narrow the gap of that move; nil if a limit has ended the step
 
 ---The round's memory has each field, with the position of the goal appended to the name.

@@ -83,9 +83,6 @@ local function open(plan, covers_load, is_lasting)
   local waiting = memory.since > 0 and plan.goals[memory.goal]
   local awaits_rate = waiting and imbalances.is_rate(waiting)
   local is_proven = is_lasting or memory.is_open == 1 and memory.is_idle == 0 and memory.is_proven == 1
-  for _, m in ipairs(fleet.is_of_workers(plan) and {} or plan.eligible) do
-    is_proven = is_proven or is_empty(m) -- Filling a new broker with bytes leaves only a slight gap in its rates.
-  end
   memory.began_at = waiting and memory.since or clock.stamp(plan)
   memory.is_open = 1
   memory.is_idle = 0
@@ -241,7 +238,9 @@ end
 function rounds.holds(plan, moves)
   local round = plan.round
   local needs_proof = round.is_counted and round.memory.is_proven == 0 and not (round.is_waiting or round.step[1])
-  if needs_proof and imbalances.is_rate(plan.goal) then
+  if not round.is_waiting and moves[1].to and is_empty(moves[1].to) and not fleet.is_of_workers(plan) then
+    round.memory.is_proven = 1 -- Filling a new broker with bytes leaves only a slight gap in its rates.
+  elseif needs_proof and imbalances.is_rate(plan.goal) then
     round.is_waiting = imbalances.is_slight(plan, plan.goal, moves[1])
     round.memory.is_proven = round.is_waiting and 0 or 1
   end
@@ -269,7 +268,8 @@ function rounds.end_step(plan)
     return
   end
   local moves = round.step
-  local has_wish = moves[1] ~= nil or plan.outcome.held_count > round.holds
+  local is_cooling = plan.outcome.obstacles[plan.goal.name] == obstacles.COOLDOWN
+  local has_wish = moves[1] ~= nil or plan.outcome.held_count > round.holds or is_cooling
   if not round.is_waiting then
     round.is_busy = round.is_busy or has_wish
     round.memory.planned = round.memory.planned + #moves

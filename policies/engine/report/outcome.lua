@@ -33,7 +33,7 @@ local outcome = {}
 ---@field partition integer
 ---@field cause string
 ---@field obstacle? engine.Obstacle
----@field moved_at? number
+---@field ends_at? number when its cooldown ends
 ---@field refusal? engine.Refusal
 ---@field code? string report.lua adds this field and the next two
 ---@field rule? string
@@ -55,12 +55,11 @@ function outcome.new()
 end
 
 ---Records what keeps a partition's move from starting, for `veena why`. Half of the list is kept for the rules.
----@type fun(plan: engine.Plan, p: engine.Partition, cause: string, obstacle: engine.Obstacle)
-function outcome.postpone(plan, p, cause, obstacle)
+---@type fun(plan: engine.Plan, p: engine.Partition, cause: string, obstacle: engine.Obstacle, ends_at: number?)
+function outcome.postpone(plan, p, cause, obstacle, ends_at)
   local list = plan.outcome.postponed
   if #list < POSTPONED_MAX // 2 then
-    list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle,
-      moved_at = p.record.moved_at }
+    list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle, ends_at = ends_at }
   end
 end
 

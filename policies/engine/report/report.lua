@@ -233,8 +233,7 @@ local function describe_postponed(plan, words)
       wait.code = obstacle.code
       wait.reason = reasons[obstacle]
       if obstacle == obstacles.COOLDOWN then
-        local ends_at = (wait.moved_at or 0) + plan.options.cooldown_s
-        wait.reason = ("%s until %s"):format(wait.reason, clock.format(ends_at))
+        wait.reason = ("%s until %s"):format(wait.reason, clock.format(wait.ends_at))
       end
     else
       wait.code = "rule"
@@ -357,7 +356,9 @@ local function conclude(plan, unexamined, words)
   elseif unexamined > 0 then
     return "searching", phrase(words, "searching: %d $partitions have yet to be examined%s", unexamined, so_far)
   elseif notes then
-    return classify_notes(record.notes), notes
+    local cooling = record.postponed[require("engine.tables").find(record.postponed, "ends_at")]
+    local suffix = cooling and "; a cooldown ends at " .. clock.format(cooling.ends_at) or ""
+    return classify_notes(record.notes), notes .. suffix
   elseif plan.first_error then
     return "blocked", "blocked: " .. plan.first_error
   elseif record.wait then

@@ -59,9 +59,11 @@ local function try_pair(plan, measure, query)
     local gap = from[measure.field] / from[measure.scale] - to[measure.field] / to[measure.scale]
     if not measure.tolerance or gap > measure.tolerance then
       outcome.note(plan, obstacle, "%s", measure.describe(from, to))
-      if query.cooling and not plan.outcome.is_postponed[query.cooling.record] then
-        plan.outcome.is_postponed[query.cooling.record] = true
-        outcome.postpone(plan, query.cooling, plan.cause.kind, obstacles.COOLDOWN)
+      local record = query.cooling and query.cooling.record
+      if record and not plan.outcome.is_postponed[record] then
+        plan.outcome.is_postponed[record] = true
+        local ends_at = (record.moved_at or 0) + plan.options.cooldown_s
+        outcome.postpone(plan, query.cooling, plan.cause.kind, obstacles.COOLDOWN, ends_at)
       end
     end
   end

@@ -163,21 +163,32 @@ static void continue_rollouts(struct passes *p)
 	workers_mark_spares(p, scopes);
 }
 
+/* The plan's own reason names averages, which change with every report. */
+static uint64_t hash_waits(const struct view_outcome *outcome)
+{
+	const struct move_wait *first = outcome->queue->waits, *last = first + outcome->queue->wait_count - 1;
+	return fsm_hash(outcome->state) + fsm_hash(first->reason) + fsm_hash(last->reason);
+}
+
 /* The last empty plan on record usually explains the brokers. One for workers is recorded only if moves wait, and only
  * once for each reason, because the plans would otherwise take turns and displace all other decisions. The brokers'
  * must then not follow it as if nothing were due. `wanted` counts the plan's moves before their pacing. */
 static bool is_worth_recording(const struct passes *p, const struct plan_result *plan, size_t wanted,
                                struct view_round *round)
 {
+	const struct cluster_view *v = &p->lane.lv.view;
 	const uint64_t last_hash = round->reason_hash;
 	const bool has_waits = plan->outcome.queue && plan->outcome.queue->wait_count > 0;
 	if (p->has_only_workers)
 		return true;
-	if (!p->lane.lv.view.scope)
+	if (!v->scope && p->fleets.count > 1 && str_is(plan->outcome.state, "no_members") &&
+	    !fsm_has_broker(v->members))
+		return false; /* The cluster is one of workers, for which that reason is wrong. */
+	if (!v->scope)
 		return !fleets_have_waiting_shards(&p->fleets) || !str_is(plan->reason, "balanced");
 	if (wanted > 0 && plan->count == 0)
 		return false; /* Its reason names moves, of which none starts. */
-	round->reason_hash = plan->count == 0 && has_waits ? fsm_hash(plan->reason) : 0;
+	round->reason_hash = plan->count == 0 && has_waits ? hash_waits(&plan->outcome) : 0;
 	return plan->count > 0 || (has_waits && round->reason_hash != last_hash);
 }
 

@@ -97,6 +97,25 @@ describe("the balance by CPU", function()
 		end)
 	end)
 
+	local NO_BROKERS = { nodes = 1, alone = true, auth = CLUSTER.auth, flags = { "--own-partitions", "off" } }
+	harness.case("records a cooldown once and last, while the loads vary", NO_BROKERS, function(c)
+		local would_move, fleet = start(c)
+		local function list_decisions() return fleet.sh:ok("veena decisions --kind rebalance") end
+		local function vary(worker) return hot_on(1)(worker) * (1 + math.random()) end
+		fleet.sh:ok("veena policy set rebalance cooldown_s=2000000000 balance_after_s=0")
+		would_move(40, vary)
+		fleet.sh:ok("veena control resume rebalance")
+		fleet:wait("the decisions show it", function() return list_decisions():find("a cooldown ends at") end)
+		for i = 1, 3 do
+			would_move(5, vary)
+			fleet.sh:ok("veena settings set max_moves=" .. i) -- Both the brokers and the workers are planned again.
+			fleet.sh:ok("veena simulate")
+		end
+		local text = list_decisions()
+		assert.equal(1, select(2, text:gsub("a cooldown ends at", "")), text)
+		assert.matches("a cooldown ends at [^\n]*\n$", text)
+	end)
+
 	harness.case("previews the moves that a rule holds", CLUSTER, function(c)
 		local _, fleet = start(c)
 		fleet.sh:write("frozen.lua", [[--!veena 2

@@ -338,6 +338,8 @@ describe("the round of an event", function()
     assert.same({ 1, 6, "it is blocked by cooldown_s until 08:09 UTC" },
       { #plan.queue.waits, wait.partition, wait.reason })
     assert.matches("; a cooldown ends at 08:09 UTC$", plan.reason)
+    plan = veena.try(veena.shipped("rebalance", { cooldown_s = 24 * HOUR_S }), veena.cluster(description))
+    assert.matches("ends at 2027-01-16 07:59 UTC", plan.reason, 1, true)
   end)
 
   it("waits for a cooldown, and moves as soon as that ends", function()
@@ -459,6 +461,28 @@ describe("brokers", function()
     local brokers = start_brokers(11, 3, loads, { seed = 1, noise = 0.1, burst = 3, copy_rate = 1e9 })
     brokers:with{ members = { { id = "x", stats = { bytes = 0, capacity = 1e13 } } } }
     brokers:run(policies, 1500)
+    for i = 1, 3 do
+      brokers:with{ settings = { max_transfers = 70 + i } }
+      assert.same({}, brokers:run(policies, 420).moves)
+    end
+  end)
+
+  it("do not chase bursts after an event while a cooldown keeps an earlier round open", function()
+    local policies = { rebalance = veena.shipped("rebalance", { metric = "rate", cooldown_s = 2 * HOUR_S }) }
+    local d = dice.new(3 << 24)
+    local loads = {}
+    for i = 1, 88 do
+      loads[i] = { bytes = 1e9, rate = 1000 * math.exp(0.1 * d:normal()) }
+    end
+    local brokers = start_brokers(11, 1, loads, { seed = 3, noise = 0.1, burst = 3, copy_rate = 1e9 })
+    brokers:run(policies, 600)
+    brokers:with{ members = { { id = "x", stats = { bytes = 0, capacity = 1e13 } } } }
+    brokers:run(policies, 600)
+    for i, a in ipairs(brokers.cluster:assignments("t")) do
+      brokers:set_load("t", a.partition, { bytes = 1e9, rate = loads[i].rate * (a.owner_id == "x" and 2 or 1) })
+    end
+    brokers:run(policies, 900)
+    assert.matches("a cooldown ends at", veena.try(policies.rebalance, brokers.cluster).reason)
     for i = 1, 3 do
       brokers:with{ settings = { max_transfers = 70 + i } }
       assert.same({}, brokers:run(policies, 420).moves)

@@ -71,10 +71,11 @@ function clock.stamp(plan)
   return plan.now
 end
 
----Rounds up to a minute, so that a reason stays the same from one pass to the next.
----@type fun(at: number): string
-function clock.format(at)
-  return os.date("!%H:%M UTC", math.ceil(at / 60) * 60) --[[@as string]]
+---Rounds up to a minute, so that a reason stays the same from one pass to the next. A long wait gets the date too.
+---@type fun(at: number, wait_s: number?): string
+function clock.format(at, wait_s)
+  local format = (wait_s or 0) > 12 * 3600 and "!%Y-%m-%d %H:%M UTC" or "!%H:%M UTC"
+  return os.date(format, math.ceil(at / 60) * 60) --[[@as string]]
 end
 
 -- ---- the seed ----

@@ -83,6 +83,7 @@ local function open(plan, covers_load, is_lasting)
   local waiting = memory.since > 0 and plan.goals[memory.goal]
   local awaits_rate = waiting and imbalances.is_rate(waiting)
   local is_proven = is_lasting or memory.is_open == 1 and memory.is_idle == 0 and memory.is_proven == 1
+    and (plan.slots.moving > 0 or clock.is_recent(plan, model.totals(plan).moved_at, fleet.REPORT_S)) -- not just held
   memory.began_at = waiting and memory.since or clock.stamp(plan)
   memory.is_open = 1
   memory.is_idle = 0

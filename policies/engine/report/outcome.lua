@@ -11,6 +11,7 @@ local outcome = {}
 ---@field awaited? engine.Wait the member that a drain waits for
 ---@field settling? engine.Member a member whose reports do not show the recent moves yet
 ---@field round? { goal: engine.Goal, at: number } the imbalance that waits for a round, and when that starts
+---@field ends_at? number when the first cooldown ends that holds a move
 ---@field postponed engine.Postponed[] the first moves that were due and have not started
 ---@field is_postponed table<any, boolean> what a rule has held, by cause and name, and what a cooldown has, by record
 ---@field holds engine.Hold[] for each rule and cause
@@ -33,7 +34,7 @@ local outcome = {}
 ---@field partition integer
 ---@field cause string
 ---@field obstacle? engine.Obstacle
----@field ends_at? number when its cooldown ends
+---@field at? number when its cooldown ends
 ---@field refusal? engine.Refusal
 ---@field code? string report.lua adds this field and the next two
 ---@field rule? string
@@ -59,7 +60,7 @@ end
 function outcome.postpone(plan, p, cause, obstacle, ends_at)
   local list = plan.outcome.postponed
   if #list < POSTPONED_MAX // 2 then
-    list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle, ends_at = ends_at }
+    list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle, at = ends_at }
   end
 end
 

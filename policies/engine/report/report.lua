@@ -233,7 +233,7 @@ local function describe_postponed(plan, words)
       wait.code = obstacle.code
       wait.reason = reasons[obstacle]
       if obstacle == obstacles.COOLDOWN then
-        wait.reason = ("%s until %s"):format(wait.reason, clock.format(wait.ends_at))
+        wait.reason = ("%s until %s"):format(wait.reason, clock.format(wait.at, plan.options.cooldown_s))
       end
     else
       wait.code = "rule"
@@ -331,6 +331,7 @@ end
 local function conclude(plan, unexamined, words)
   local record = plan.outcome
   local slots = plan.slots
+  local cooldown = record.ends_at and "; a cooldown ends at " .. clock.format(record.ends_at, plan.options.cooldown_s)
   if plan.intents[1] then
     return "planned", ("%s to balance %s"):format(name_count(words, #plan.intents, "move"),
       name_count(words, #plan.eligible, words.member))
@@ -342,7 +343,8 @@ local function conclude(plan, unexamined, words)
   elseif record.holds[1] then
     return "held", describe_holds(words, record)
   elseif record.round then
-    return "waiting", ("waiting: the goal %s is not met, and %s"):format(record.round.goal.name, describe_round(record))
+    return "waiting", ("waiting: the goal %s is not met, and %s%s")
+      :format(record.round.goal.name, describe_round(record), cooldown or "")
   elseif not plan.eligible[1] then
     return "no_members", phrase(words, "no $member can take $partitions")
   end
@@ -356,9 +358,7 @@ local function conclude(plan, unexamined, words)
   elseif unexamined > 0 then
     return "searching", phrase(words, "searching: %d $partitions have yet to be examined%s", unexamined, so_far)
   elseif notes then
-    local cooling = record.postponed[require("engine.tables").find(record.postponed, "ends_at")]
-    local suffix = cooling and "; a cooldown ends at " .. clock.format(cooling.ends_at) or ""
-    return classify_notes(record.notes), notes .. suffix
+    return classify_notes(record.notes), notes .. (cooldown or "")
   elseif plan.first_error then
     return "blocked", "blocked: " .. plan.first_error
   elseif record.wait then

@@ -63,6 +63,7 @@ local function try_pair(plan, measure, query)
       if record and not plan.outcome.is_postponed[record] then
         plan.outcome.is_postponed[record] = true
         local ends_at = (record.moved_at or 0) + plan.options.cooldown_s
+        plan.outcome.ends_at = math.min(ends_at, plan.outcome.ends_at or ends_at)
         outcome.postpone(plan, query.cooling, plan.cause.kind, obstacles.COOLDOWN, ends_at)
       end
     end

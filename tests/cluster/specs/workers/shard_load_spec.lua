@@ -89,7 +89,7 @@ describe("the balance by CPU", function()
 		sh:ok("veena settings set max_moves=8")
 		fleet:wait("why shows the cooldown", function()
 			local text = sh:ok("veena why jobs")
-			return text:find("cooldown_s until %d%d:%d%d UTC"), text
+			return text:find("cooldown_s until 2033-05-18 03:34 UTC", 1, true), text
 		end)
 		fleet:wait("the decisions show it", function()
 			local text = sh:ok("veena decisions --kind rebalance --limit 1")

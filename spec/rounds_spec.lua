@@ -687,6 +687,17 @@ describe("the parameter average_s", function()
 end)
 
 describe("a preview under a cooldown", function()
+  it("gives the time for a move that a goal of one's own wants", function()
+    local source = '--!veena 2\nreturn require("shipped.layout").with{ name = "no_a", '
+      .. 'cost = function(_, _, m) return m.id == "a" and 1 or 0 end }'
+    local c = veena.cluster{ now = 1800000000, members = { { id = "a" }, { id = "b" } },
+      topics = { { name = "t", partitions = 1 } },
+      assignments = { { topic = "t", partition = 0, owner_id = "a", moved_at = 1800000000 } } }
+    local plan = veena.try(veena.shipped("rebalance", { cooldown_s = 600 }), c,
+      { layout = veena.policy{ source = source } })
+    assert.equal("it is blocked by cooldown_s until 08:10 UTC", plan.queue.waits[1].reason)
+  end)
+
   it("lists the moves that it holds, and has not converged", function()
     local description = describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }
     description.now = 2e9

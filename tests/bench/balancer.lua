@@ -1,5 +1,6 @@
 -- Prints what the balancer of the last release and of this build do to ordinary fleets. PART='plans copies large'
--- selects rows, and SIZES='6 12' and DISKS=equal the fleets. docs/contributing/benchmarks.md has the method.
+-- selects rows, and SIZES='6 12' and DISKS=equal the fleets. PART=rest compares FLEETS random fleets at rest.
+-- docs/contributing/benchmarks.md has the method.
 
 local compare = require "compat.plans.compare"
 local release = require "cluster.release"
@@ -61,6 +62,32 @@ if PARTS:find("large") then
 			table.insert(row.misses, ("CPU time: %.2f times"):format(row.new.cpu_s / row.old.cpu_s))
 		end
 		print_row(fleet, row)
+	end
+end
+
+-- Returns the gaps of each fleet, by metric.
+local function measure_gaps(program, mode)
+	local gaps, count = {}, os.getenv("FLEETS") or 1000
+	for line in release.run("%s run tests/compat/plans/evenness.lua 1 %d %s", program, count, mode):gmatch("[^\n]+") do
+		local seed, first, second = line:match("^(%d+) (%S+) ?(%S*)$")
+		gaps[assert(tonumber(seed), line)] = { tonumber(first), tonumber(second) }
+	end
+	return gaps
+end
+
+if PARTS:find("rest") then
+	local old, new = measure_gaps(release.veena, ""), measure_gaps(compare.VEENA, "disturbed")
+	for metric = 1, 2 do
+		local count, worse, better = 0, 0, 0
+		for seed, gaps in ipairs(new) do
+			if gaps[metric] then
+				count = count + 1
+				worse = worse + (gaps[metric] > old[seed][metric] + 1 and 1 or 0)
+				better = better + (gaps[metric] < old[seed][metric] - 1 and 1 or 0)
+			end
+		end
+		print(("\nMetric %d of %d fleets: %d are clearly less even, and %d more."):format(metric, count, worse, better))
+		missed = missed + (metric == 1 and worse or 0)
 	end
 end
 

@@ -58,7 +58,7 @@ bench-repairs: $(B)/release/lib/veena/spec.so ## Benchmark the repairs after two
 	@$(call LUA_PATHS,release) $(LUA) tests/bench/repairs.lua
 
 .PHONY: bench-balancer
-bench-balancer: $(B)/lto/veena $(OLD_VEENAD) $(B)/release/lib/proc.so ## Compare the balancer with the last release's (PART='plans copies large' SIZES='6 12 30 99' DISKS='equal mixed' SEEDS=4)
+bench-balancer: $(B)/lto/veena $(OLD_VEENAD) $(B)/release/lib/proc.so ## Compare the balancer with the last release's (PART='plans copies large rest' SIZES='6 12 30 99' DISKS='equal mixed' SEEDS=4)
 	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) VEENA=$(B)/lto/veena $(LUA) tests/bench/balancer.lua
 
 .PHONY: bench-reach

@@ -1,6 +1,8 @@
 --!veena 2
 -- Collects why a pass leaves work undone. It holds codes and records; report.lua turns them into sentences.
 
+local obstacles = require "engine.report.obstacles"
+
 local outcome = {}
 
 ---@class engine.Outcome
@@ -56,11 +58,13 @@ function outcome.new()
 end
 
 ---Records what keeps a partition's move from starting, for `veena why`. Half of the list is kept for the rules.
----@type fun(plan: engine.Plan, p: engine.Partition, cause: string, obstacle: engine.Obstacle, ends_at: number?)
-function outcome.postpone(plan, p, cause, obstacle, ends_at)
+---@type fun(plan: engine.Plan, p: engine.Partition, cause: string, obstacle: engine.Obstacle)
+function outcome.postpone(plan, p, cause, obstacle)
   local list = plan.outcome.postponed
+  local at = obstacle == obstacles.COOLDOWN and (p.record.moved_at or 0) + plan.options.cooldown_s or nil
+  plan.outcome.ends_at = at and math.min(at, plan.outcome.ends_at or at) or plan.outcome.ends_at
   if #list < POSTPONED_MAX // 2 then
-    list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle, at = ends_at }
+    list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle, at = at }
   end
 end
 

@@ -59,12 +59,9 @@ local function try_pair(plan, measure, query)
     local gap = from[measure.field] / from[measure.scale] - to[measure.field] / to[measure.scale]
     if not measure.tolerance or gap > measure.tolerance then
       outcome.note(plan, obstacle, "%s", measure.describe(from, to))
-      local record = query.cooling and query.cooling.record
-      if record and not plan.outcome.is_postponed[record] then
-        plan.outcome.is_postponed[record] = true
-        local ends_at = (record.moved_at or 0) + plan.options.cooldown_s
-        plan.outcome.ends_at = math.min(ends_at, plan.outcome.ends_at or ends_at)
-        outcome.postpone(plan, query.cooling, plan.cause.kind, obstacles.COOLDOWN, ends_at)
+      if query.cooling and not plan.outcome.is_postponed[query.cooling.record] then
+        plan.outcome.is_postponed[query.cooling.record] = true
+        outcome.postpone(plan, query.cooling, plan.cause.kind, obstacles.COOLDOWN)
       end
     end
   end

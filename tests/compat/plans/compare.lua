@@ -4,7 +4,7 @@ local release = require "cluster.release"
 
 local compare = {}
 
-local VEENA = os.getenv("VEENA") or "build/veena"
+compare.VEENA = os.getenv("VEENA") or "build/veena"
 
 -- A figure may be `ratio` times the release's, plus `excess`. Any other choice of partitions changes one fleet's result
 -- by several percent either way, so a row is the mean of several fleets.
@@ -63,7 +63,7 @@ end
 -- `fleet` has `brokers`, `partitions`, `disks`, `seeds` and optionally `max_moves`. Returns a row for each event, with
 -- the `old` and `new` figures, and its `misses`.
 function compare.run(fleet, events)
-	local old, new = measure(release.veena, fleet, events), measure(VEENA, fleet, events)
+	local old, new = measure(release.veena, fleet, events), measure(compare.VEENA, fleet, events)
 	local rows = {}
 	for i, event in ipairs(events) do
 		rows[i] = { event = event, old = old[event], new = new[event], misses = list_misses(fleet, event, old, new) }

@@ -3,6 +3,7 @@
 -- one for all. Each member's number of turns then follows from a division, and the first in a queue get the remainder.
 
 local INDEX = require("engine.place.queues").INDEX
+local contains = require("engine.tables").contains
 
 -- Returns `count` leaders in turns, fewest leaderships first, and takes their replicas out of the members' turns.
 local function list_leaders(members, keys, count)
@@ -34,14 +35,6 @@ local function list_followers(members, queue, size)
     end
   end
   return ids
-end
-
-local function contains(ids, id)
-  for i = 1, #ids do
-    if ids[i] == id then
-      return true
-    end
-  end
 end
 
 -- Adds a follower that the partition already has to an earlier partition, and takes one of that in return.

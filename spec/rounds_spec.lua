@@ -21,6 +21,18 @@ local function describe_group(loads)
   return description
 end
 
+---Returns four workers with equal shards, of which the first has five. All have just moved, at 08:00 UTC.
+---@type fun(): table
+local function describe_cooling_group()
+  local description = describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }
+  description.now = 1800000000
+  for _, a in ipairs(description.assignments) do
+    a.owner_id = a.partition < 4 and a.owner_id or "w1"
+    a.moved_at = description.now
+  end
+  return description
+end
+
 ---Returns a group of 48 shards that has been balanced for a quarter of an hour. With `skew`, their loads differ.
 ---@type fun(options: table, skew: number?): veena.Brokers, number[]
 local function start(options, skew)
@@ -326,10 +338,8 @@ describe("the round of an event", function()
   end
 
   it("shows the move that a cooldown frees first, and when", function()
-    local description = describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }
-    description.now = 1800000000 -- 08:00 UTC
+    local description = describe_cooling_group()
     for _, a in ipairs(description.assignments) do
-      a.owner_id = a.partition < 4 and a.owner_id or "w1"
       a.moved_at = description.now - (a.partition == 6 and 60 or 10)
     end
     local plan = veena.try(veena.shipped("rebalance", { cooldown_s = 600 }), veena.cluster(description))
@@ -342,15 +352,21 @@ describe("the round of an event", function()
     assert.matches("ends at 2027-01-16 07:59 UTC", plan.reason, 1, true)
   end)
 
+  it("names the end of a cooldown also while a rule holds other moves", function()
+    local description = describe_cooling_group()
+    for _, a in ipairs(description.assignments) do
+      a.owner_id = ({ "w1", "w2", "w3", "w3", "w3", "w4", "w4", "w4" })[a.partition + 1]
+      a.moved_at = a.owner_id == "w3" and a.moved_at or nil
+    end
+    local rebalance = veena.policy{ params = { cooldown_s = 600 }, source = [[--!veena 2
+      return require("shipped.rebalance").with{ name = "frozen", may_start = function() return false end }]] }
+    assert.matches("^held: .*frozen.*; a cooldown ends at 08:10 UTC$",
+      veena.try(rebalance, veena.cluster(description)).reason)
+  end)
+
   it("waits for a cooldown, and moves as soon as that ends", function()
     local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "cpu", cooldown_s = 900 }) }
-    local description = describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }
-    description.now = 1800000000
-    for _, a in ipairs(description.assignments) do
-      a.owner_id = a.partition < 4 and a.owner_id or "w1"
-      a.moved_at = description.now
-    end
-    local workers = veena.brokers(veena.cluster(description), { report_s = 10 })
+    local workers = veena.brokers(veena.cluster(describe_cooling_group()), { report_s = 10 })
     assert.same({}, workers:run(policies, 890).moves)
     workers:run(policies, 70)
     assert.same({ w1 = 2, w2 = 2, w3 = 2, w4 = 2 }, workers.cluster:holders("jobs"))
@@ -448,32 +464,40 @@ describe("brokers", function()
     return veena.brokers(veena.cluster(description), options)
   end
 
+  ---Returns the loads of partitions of one size, whose rates differ by `skew`.
+  ---@type fun(seed: integer, count: integer, bytes: number, skew: number): table[]
+  local function draw_rates(seed, count, bytes, skew)
+    local d = dice.new(seed << 24)
+    local loads = {}
+    for i = 1, count do
+      loads[i] = { bytes = bytes, rate = 1000 * math.exp(skew * d:normal()) }
+    end
+    return loads
+  end
+
+  ---@type fun(brokers: veena.Brokers, policies: table)
+  local function check_events_move_nothing(brokers, policies)
+    for i = 1, 3 do
+      brokers:with{ settings = { max_transfers = 70 + i } }
+      assert.same({}, brokers:run(policies, 420).moves)
+    end
+  end
+
   it("do not chase bursts after an event because a rule keeps one of them empty", function()
     local source = '--!veena 2\nreturn require("shipped.layout").with{ name = "no_x", '
       .. 'forbids = function(_, _, m) return m.id == "x" end }'
     local policies = { layout = veena.policy{ source = source },
       rebalance = veena.shipped("rebalance", { metric = "rate" }) }
-    local d = dice.new(1 << 24)
-    local loads = {}
-    for i = 1, 60 do
-      loads[i] = { bytes = 1e9, rate = 1000 * math.exp(0.3 * d:normal()) }
-    end
+    local loads = draw_rates(1, 60, 1e9, 0.3)
     local brokers = start_brokers(11, 3, loads, { seed = 1, noise = 0.1, burst = 3, copy_rate = 1e9 })
     brokers:with{ members = { { id = "x", stats = { bytes = 0, capacity = 1e13 } } } }
     brokers:run(policies, 1500)
-    for i = 1, 3 do
-      brokers:with{ settings = { max_transfers = 70 + i } }
-      assert.same({}, brokers:run(policies, 420).moves)
-    end
+    check_events_move_nothing(brokers, policies)
   end)
 
   it("do not chase bursts after an event while a cooldown keeps an earlier round open", function()
     local policies = { rebalance = veena.shipped("rebalance", { metric = "rate", cooldown_s = 2 * HOUR_S }) }
-    local d = dice.new(3 << 24)
-    local loads = {}
-    for i = 1, 88 do
-      loads[i] = { bytes = 1e9, rate = 1000 * math.exp(0.1 * d:normal()) }
-    end
+    local loads = draw_rates(3, 88, 1e9, 0.1)
     local brokers = start_brokers(11, 1, loads, { seed = 3, noise = 0.1, burst = 3, copy_rate = 1e9 })
     brokers:run(policies, 600)
     brokers:with{ members = { { id = "x", stats = { bytes = 0, capacity = 1e13 } } } }
@@ -483,10 +507,7 @@ describe("brokers", function()
     end
     brokers:run(policies, 900)
     assert.matches("a cooldown ends at", veena.try(policies.rebalance, brokers.cluster).reason)
-    for i = 1, 3 do
-      brokers:with{ settings = { max_transfers = 70 + i } }
-      assert.same({}, brokers:run(policies, 420).moves)
-    end
+    check_events_move_nothing(brokers, policies)
   end)
 
   it("give new ones their share of a rate in the round that fills them with bytes", function()
@@ -526,11 +547,8 @@ describe("brokers", function()
   end)
 
   it("do not chase the bursts of a few uneven partitions during such a copy either", function()
-    local d = dice.new(1 << 24)
-    local loads = {}
-    for i = 1, 30 do
-      loads[i] = { bytes = i == 30 and 1e12 or 1e8, rate = 1000 * math.exp(0.5 * d:normal()) }
-    end
+    local loads = draw_rates(1, 30, 1e8, 0.5)
+    loads[30].bytes = 1e12
     local policies = { rebalance = veena.shipped("rebalance", { metric = "rate" }) }
     local brokers = start_brokers(5, 1, loads, { seed = 1, noise = 0.1, burst = 3, copy_rate = 50e6 })
     brokers:run(policies, HOUR_S)

@@ -71,10 +71,10 @@ function clock.stamp(plan)
   return plan.now
 end
 
----Rounds up to a minute, so that a reason stays the same from one pass to the next. A long wait gets the date too.
----@type fun(at: number, wait_s: number?): string
-function clock.format(at, wait_s)
-  local format = (wait_s or 0) > 12 * 3600 and "!%Y-%m-%d %H:%M UTC" or "!%H:%M UTC"
+---Rounds up to a minute, so that a reason stays the same from one pass to the next. Long waits get the date too.
+---@type fun(plan: engine.Plan, at: number): string
+function clock.format(plan, at)
+  local format = math.max(plan.options.cooldown_s, plan.options.balance_after_s) > 12 * 3600 and "!%Y-%m-%d %H:%M UTC" or "!%H:%M UTC"
   return os.date(format, math.ceil(at / 60) * 60) --[[@as string]]
 end
 

@@ -60,7 +60,7 @@ local rounds = {}
 ---@field is_busy? boolean one that need not wait has found something to do
 ---@field is_counted? boolean the current step's changes count against the round
 ---@field step engine.Move[] the changes that the current step has proposed
----@field holds integer how many moves the rules had held when it began
+---@field holds integer the outcome's `held_count` when it began
 ---@field wishes engine.Wish[] for each step that had to wait
 
 local HOUR_S <const> = imbalances.HOUR_S
@@ -238,10 +238,10 @@ end
 ---@type fun(plan: engine.Plan, moves: engine.Move[]): boolean?
 function rounds.holds(plan, moves)
   local round = plan.round
-  local needs_proof = round.is_counted and round.memory.is_proven == 0 and not (round.is_waiting or round.step[1])
-  if not round.is_waiting and moves[1].to and is_empty(moves[1].to) and not fleet.is_of_workers(plan) then
+  local is_unproven = round.memory.is_proven == 0 and not round.is_waiting
+  if is_unproven and moves[1].to and is_empty(moves[1].to) and not fleet.is_of_workers(plan) then
     round.memory.is_proven = 1 -- Filling a new broker with bytes leaves only a slight gap in its rates.
-  elseif needs_proof and imbalances.is_rate(plan.goal) then
+  elseif is_unproven and round.is_counted and not round.step[1] and imbalances.is_rate(plan.goal) then
     round.is_waiting = imbalances.is_slight(plan, plan.goal, moves[1])
     round.memory.is_proven = round.is_waiting and 0 or 1
   end
@@ -269,8 +269,7 @@ function rounds.end_step(plan)
     return
   end
   local moves = round.step
-  local is_cooling = plan.outcome.obstacles[plan.goal.name] == obstacles.COOLDOWN
-  local has_wish = moves[1] ~= nil or plan.outcome.held_count > round.holds or is_cooling
+  local has_wish = moves[1] ~= nil or plan.outcome.held_count > round.holds
   if not round.is_waiting then
     round.is_busy = round.is_busy or has_wish
     round.memory.planned = round.memory.planned + #moves

@@ -16,10 +16,8 @@ local exposure = {}
 ---@type fun(cluster: table, id: string): boolean
 local function is_server(cluster, id)
   local servers = cluster:servers()
-  for _, server in ipairs(servers) do
-    if server.id == id then
-      return true
-    end
+  if tables.find(servers, "id", id) then
+    return true
   end
   local record = cluster:member(id)
   return servers[1] ~= nil and record.kind == "server" and not (record.alive or record.placeable)

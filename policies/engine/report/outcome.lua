@@ -15,9 +15,9 @@ local outcome = {}
 ---@field round? { goal: engine.Goal, at: number } the imbalance that waits for a round, and when that starts
 ---@field ends_at? number when the first cooldown ends that holds a move
 ---@field postponed engine.Postponed[] the first moves that were due and have not started
----@field is_postponed table<any, boolean> what a rule has held, by cause and name, and what a cooldown has, by record
+---@field is_postponed table<string, boolean> what a rule or a cooldown has held, by cause and name
 ---@field holds engine.Hold[] for each rule and cause
----@field held_count integer the moves of all those
+---@field held_count integer how often a search has met a rule or a cooldown
 ---@field held_drains? table<engine.Member, { p: engine.Partition, refusal: engine.Refusal }> the first of each
 ---@field unfinished_goal? engine.Goal the first goal that has run out of work
 
@@ -57,13 +57,22 @@ function outcome.new()
   return { obstacles = {}, notes = {}, planned_by = {}, postponed = {}, is_postponed = {}, holds = {}, held_count = 0 }
 end
 
+---Several searches may come upon one held partition, which is listed once.
+---@type fun(record: engine.Outcome, p: engine.Partition, cause: string): boolean?
+local function is_repeated(record, p, cause)
+  local name = ("%s %s/%d"):format(cause, p.topic, p.partition)
+  local was_postponed = record.is_postponed[name]
+  record.is_postponed[name] = true
+  return was_postponed
+end
+
 ---Records what keeps a partition's move from starting, for `veena why`. Half of the list is kept for the rules.
 ---@type fun(plan: engine.Plan, p: engine.Partition, cause: string, obstacle: engine.Obstacle)
 function outcome.postpone(plan, p, cause, obstacle)
   local list = plan.outcome.postponed
   local at = obstacle == obstacles.COOLDOWN and (p.record.moved_at or 0) + plan.options.cooldown_s or nil
   plan.outcome.ends_at = at and math.min(at, plan.outcome.ends_at or at) or plan.outcome.ends_at
-  if #list < POSTPONED_MAX // 2 then
+  if #list < POSTPONED_MAX // 2 and not (at and is_repeated(plan.outcome, p, cause)) then
     list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle, at = at }
   end
 end
@@ -79,19 +88,17 @@ local function find_hold(holds, p, cause, refusal)
   return holds[#holds]
 end
 
----Records that a rule holds back the move. Several searches may come upon one partition, which counts once.
+---Records that a rule holds back the move.
 ---@type fun(plan: engine.Plan, move: engine.Move|engine.Need, cause: string, refusal: engine.Refusal)
 function outcome.hold(plan, move, cause, refusal)
   local record = plan.outcome
   local p = move.p
-  local name = ("%s %s/%d"):format(cause, p.topic, p.partition)
-  if record.is_postponed[name] then
+  record.held_count = record.held_count + 1
+  if is_repeated(record, p, cause) then
     return
   end
-  record.is_postponed[name] = true
   local hold = find_hold(record.holds, p, cause, refusal)
   hold.count = hold.count + 1
-  record.held_count = record.held_count + 1
   if #record.postponed < POSTPONED_MAX then
     table.insert(record.postponed, { topic = p.topic, partition = p.partition, cause = cause, refusal = refusal })
   end
@@ -113,6 +120,9 @@ end
 function outcome.note(plan, obstacle, format, ...)
   local record = plan.outcome
   local goal = plan.goal
+  if obstacle == obstacles.COOLDOWN then
+    record.held_count = record.held_count + 1
+  end
   if not record.obstacles[goal.name] then
     record.obstacles[goal.name] = obstacle
     table.insert(record.notes, { goal = goal, obstacle = obstacle, subject = format:format(...) })

@@ -110,9 +110,9 @@ local function describe_wait(words, wait)
   return phrase(words, WAITS[wait.code], table.unpack(wait))
 end
 
----@type fun(record: engine.Outcome): string
-local function describe_round(record)
-  return ("a round of balancing starts by %s if the imbalance lasts"):format(clock.format(record.round.at))
+---@type fun(plan: engine.Plan): string
+local function describe_round(plan)
+  return ("a round of balancing starts by %s if the imbalance lasts"):format(clock.format(plan, plan.outcome.round.at))
 end
 
 ---Without `subject`, the sentence is about a partition that has been named.
@@ -224,7 +224,7 @@ local function describe_postponed(plan, words)
   local record = plan.outcome
   local list = record.postponed
   local reasons = { [obstacles.MAX_MOVES] = "no move slot is free",
-    [obstacles.ROUND] = record.round and describe_round(record) }
+    [obstacles.ROUND] = record.round and describe_round(plan) }
   for i = 1, #list do
     local wait = list[i]
     local obstacle = wait.obstacle
@@ -233,7 +233,7 @@ local function describe_postponed(plan, words)
       wait.code = obstacle.code
       wait.reason = reasons[obstacle]
       if obstacle == obstacles.COOLDOWN then
-        wait.reason = ("%s until %s"):format(wait.reason, clock.format(wait.at, plan.options.cooldown_s))
+        wait.reason = ("%s until %s"):format(wait.reason, clock.format(plan, wait.at))
       end
     else
       wait.code = "rule"
@@ -331,7 +331,7 @@ end
 local function conclude(plan, unexamined, words)
   local record = plan.outcome
   local slots = plan.slots
-  local cooldown = record.ends_at and "; a cooldown ends at " .. clock.format(record.ends_at, plan.options.cooldown_s)
+  local cooldown = record.ends_at and "; a cooldown ends at " .. clock.format(plan, record.ends_at) or ""
   if plan.intents[1] then
     return "planned", ("%s to balance %s"):format(name_count(words, #plan.intents, "move"),
       name_count(words, #plan.eligible, words.member))
@@ -341,10 +341,10 @@ local function conclude(plan, unexamined, words)
     local moves = name_count(words, slots.moving - #slots.deferred, "move")
     return "moving", moves .. (moves == "1 move" and " is in flight" or " are in flight")
   elseif record.holds[1] then
-    return "held", describe_holds(words, record)
+    return "held", describe_holds(words, record) .. cooldown
   elseif record.round then
     return "waiting", ("waiting: the goal %s is not met, and %s%s")
-      :format(record.round.goal.name, describe_round(record), cooldown or "")
+      :format(record.round.goal.name, describe_round(plan), cooldown)
   elseif not plan.eligible[1] then
     return "no_members", phrase(words, "no $member can take $partitions")
   end
@@ -358,7 +358,7 @@ local function conclude(plan, unexamined, words)
   elseif unexamined > 0 then
     return "searching", phrase(words, "searching: %d $partitions have yet to be examined%s", unexamined, so_far)
   elseif notes then
-    return classify_notes(record.notes), notes .. (cooldown or "")
+    return classify_notes(record.notes), notes .. cooldown
   elseif plan.first_error then
     return "blocked", "blocked: " .. plan.first_error
   elseif record.wait then

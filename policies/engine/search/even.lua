@@ -59,8 +59,7 @@ local function try_pair(plan, measure, query)
     local gap = from[measure.field] / from[measure.scale] - to[measure.field] / to[measure.scale]
     if not measure.tolerance or gap > measure.tolerance then
       outcome.note(plan, obstacle, "%s", measure.describe(from, to))
-      if query.cooling and not plan.outcome.is_postponed[query.cooling.record] then
-        plan.outcome.is_postponed[query.cooling.record] = true
+      if query.cooling then
         outcome.postpone(plan, query.cooling, plan.cause.kind, obstacles.COOLDOWN)
       end
     end

@@ -9,27 +9,14 @@ local plain_search = dofile("spec/rest/plain_search.lua")
 
 local FIRST, LAST = (os.getenv("REST_SEEDS") or "1-8"):match("^(%d+)%-(%d+)$")
 local HOUR_S = 3600
--- A fleet is at rest after this long without a change. That is longer than the engine's wait for steady averages, than
--- its wait for a slight imbalance, and than the first pauses between its rounds.
-local QUIET_S = 33 * 60
 local NOISE = 0.1
 
----Returns the report of the hour after the fleet has come to rest, and the cluster at its end. A disturbed fleet has
----bursts and pauses, and that hour begins with an election.
+---Returns the report of the hour after the fleet has come to rest, and the cluster at its end.
 ---@type fun(fleet: rest.Fleet, noise: number, is_disturbed: boolean?): table, table
 local function watch_rest(fleet, noise, is_disturbed)
-  local policies = { rebalance = veena.shipped("rebalance", fleet.params) }
-  fleet.options.noise = noise
-  if is_disturbed then
-    fleets.disturb(fleet)
-  end
-  local members = veena.brokers(veena.cluster(fleet.description), fleet.options)
-  local report = members:settle(policies, { quiet_s = QUIET_S, limit_s = 4 * HOUR_S })
-  assert(report.converged, ("no rest after %d moves: %s"):format(#report.moves, report.reason))
-  if is_disturbed then
-    members:after{ leader = "n2" }
-  end
-  return members:settle(policies, { quiet_s = HOUR_S, limit_s = HOUR_S }), members.cluster
+  local cluster, start, hour = fleets.run(fleet, noise, is_disturbed)
+  assert(start.converged, ("no rest after %d moves: %s"):format(#start.moves, start.reason))
+  return hour, cluster
 end
 
 ---@type fun(moves: table[]): string

@@ -1,5 +1,6 @@
--- Draws fleets of brokers and of workers that are out of balance, for rest_spec.lua.
+-- Draws fleets of brokers and of workers that are out of balance, and brings them to rest.
 
+local veena = require "veena.spec"
 local dice = require "veena.spec.dice"
 
 local fleets = {}
@@ -11,6 +12,10 @@ local fleets = {}
 ---@field options table for veena.brokers, without the noise
 ---@field is_of_workers boolean
 
+local HOUR_S = 3600
+-- A fleet is at rest after this long without a change. That is longer than the engine's wait for steady averages, than
+-- its wait for a slight imbalance, and than the first pauses between its rounds.
+local QUIET_S = 33 * 60
 local PARTITIONS_MAX = 500
 local TYPICAL = { bytes = 1e9, rate = 1000, cpu = 0.3, memory = 2e8 }
 
@@ -136,7 +141,7 @@ end
 ---In half of the fleets, each partition doubles its rates for one minute in ten. In another half, all partitions pause
 ---for 30 s every five minutes.
 ---@type fun(fleet: rest.Fleet)
-function fleets.disturb(fleet)
+local function disturb(fleet)
   local options = fleet.options
   if options.seed // 2 % 2 == 1 then
     options.burst = 2
@@ -144,6 +149,24 @@ function fleets.disturb(fleet)
   if options.seed // 4 % 2 == 1 then
     options.pause_s = 30
   end
+end
+
+---Returns the final cluster, the report until the fleet has come to rest, and that of the next hour. A disturbed fleet
+---has bursts and pauses, and that hour begins with an election.
+---@type fun(fleet: rest.Fleet, noise: number, is_disturbed: boolean?): table, table, table
+function fleets.run(fleet, noise, is_disturbed)
+  local policies = { rebalance = veena.shipped("rebalance", fleet.params) }
+  fleet.options.noise = noise
+  if is_disturbed then
+    disturb(fleet)
+  end
+  local members = veena.brokers(veena.cluster(fleet.description), fleet.options)
+  local start = members:settle(policies, { quiet_s = QUIET_S, limit_s = 4 * HOUR_S })
+  if is_disturbed then
+    members:after{ leader = "n2" }
+  end
+  local hour = members:settle(policies, { quiet_s = HOUR_S, limit_s = HOUR_S })
+  return members.cluster, start, hour
 end
 
 return fleets

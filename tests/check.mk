@@ -138,7 +138,7 @@ $(call spec_line,1800,short,--tags=extended,-extended)
 $(go_race_line)
 $(call plan_analysis,$(ENGINE_SPECS))
 jobs 3
-$(journeys_line)
+$(call journeys_line,short)
 $(call cluster_lines,1200,short,$(call starting_with,$(LONG_TAGGED_SPECS),$(TAGGED_SPECS)), \
 	--tags=extended,-extended)
 $(call cluster_lines,800,short,$(EXTENDED_SPECS))
@@ -172,7 +172,7 @@ $(call cluster_lines,3600,full,$(CHECKER_SPEC))
 $(go_race_line)
 $(tools_line)
 $(call plan_analysis,)
-$(journeys_line)
+$(call journeys_line,full)
 counts! 14400 limp/matrix $(limp_full) -seed $$SEED
 exit! 1800 workers/jobs $(MAKE) B=$(B) jobs-test
 counts! 7200 simulator/sim FIRST=$${FIRST:-$$SEED} $(B)/sim/simulator full

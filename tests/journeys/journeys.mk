@@ -5,7 +5,8 @@ JOURNEYS := $(B)/journeys
 TOOL_SPECS += tests/journeys/ledger_spec.lua
 
 journeys_run = $(call LUA_PATHS,release) LUA=$(LUA) tests/journeys/run $(JOURNEYS)
-journeys_line = counts 1800 journeys/week $(journeys_run)
+# $1 scale
+journeys_line = counts 1800 journeys/week SCALE=$1 $(journeys_run)
 
 .PHONY: journeys journeys-build journeys-old-release deps-journeys
 deps-journeys:

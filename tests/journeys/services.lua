@@ -1,8 +1,10 @@
--- The team deploys further services beside the running ones: tenants, shards that warm up, and a broken release.
+-- The team deploys further services beside the running ones: tenants, shards that warm up, a broken release, and
+-- shards that grow.
 
 local assert = require "luassert"
 local harness = require "cluster.harness"
 local operator = require "journeys.operator"
+local tablex = require "pl.tablex"
 local await, run = operator.await, operator.run
 
 local WORKERS = "docs/workers.md"
@@ -120,6 +122,62 @@ function services.broken_release()
 	run("scp clients/service w1:/opt/jobs/")
 	run(make_restart_command("batch", { ["w1 w2 w3"] = "w1" }))
 	remove("batch", "batch")
+end
+
+local function count_starts()
+	local count = 0
+	for event in read_log() do count = count + (event == "start" and 1 or 0) end
+	return count
+end
+
+local function list_shards(topic, worker)
+	local shards = {}
+	for number in run("veena assignments %s --no-headers | grep -w %s", topic, worker):gmatch(topic .. "[/ ]+(%d+)") do
+		table.insert(shards, number)
+	end
+	return shards
+end
+
+-- Three shards of one worker grow. Nothing may restart before their round, which must make the moves of the preview.
+-- The round is due after over five minutes, so only SCALE=full waits for it.
+function services.rounds()
+	local SHARDS = 18
+	deploy("grown", "grown", "")
+	operator.follow(WORKERS, "Balance shards by CPU", { replace = { ["=cpu"] = "=memory" } })
+	run("veena topics create grown --partitions %d --stateless", SHARDS)
+	await_running("grown", SHARDS)
+	local heavy = { table.unpack(list_shards("grown", "w1-grown"), 1, 3) }
+	run("mkdir -p heavy/grown && cd heavy/grown && touch " .. table.concat(heavy, " "))
+	await("all three have reported", [[test $(veena --json stats grown | grep -oE '"memory": *2[0-9]{8}' | wc -l) -ge 3]])
+
+	await("a move waits", "veena why grown | grep 'a round of balancing starts by'")
+	await("the decisions show it", "veena decisions --kind rebalance | grep 'a round of balancing starts by'")
+	local preview = run("veena simulate"):match("workers of grown:.-\nresult")
+	local starts = SHARDS + assert(preview:match("\nmoves +(%d+)"), preview)
+	local hour, minute = preview:match("\nmoves that wait .* starts by (%d+):(%d+) UTC")
+	local wait_s = (assert(hour, preview) * 3600 + minute * 60 - os.time()) % 86400
+	assert(wait_s > 200 and wait_s <= 600, preview)
+	assert.equal(SHARDS, count_starts())
+	if os.getenv("SCALE") == "full" then
+		harness.proc.sleep_ms(200000)
+		assert.equal(SHARDS, count_starts())
+		harness.proc.sleep_ms(1000 * (wait_s - 200))
+	else
+		run("veena --yes policy set rebalance balance_after_s=0")
+	end
+
+	await("the shards have moved", ("test $(grep -c ^start services.log) -ge %d"):format(starts))
+	await("the round ends", "veena simulate | sed -n '/workers of grown:/,/^moves/p' | grep -E '^moves +0$'")
+	for _, worker in ipairs { "w1-grown", "w2-grown", "w3-grown" } do
+		local count = 0
+		for _, number in ipairs(list_shards("grown", worker)) do
+			count = count + (tablex.find(heavy, number) and 1 or 0)
+		end
+		assert.equal(1, count, worker)
+	end
+	assert.equal(starts, count_starts())
+	run("veena --yes policy set rebalance extra_metrics= balance_after_s=")
+	remove("grown", "grown")
 end
 
 return services

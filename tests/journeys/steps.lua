@@ -88,6 +88,8 @@ step("warm-handover", {}, services.warm_handover)
 
 step("broken-release", {}, services.broken_release)
 
+step("rounds", {}, services.rounds)
+
 step("restart-servers", {}, function() follow(ROUTINE, "Restart the servers") end)
 
 step("restart-brokers", {}, function() follow(ROUTINE, "Restart the brokers") end)

@@ -114,6 +114,20 @@ describe("a mixed group of workers", function()
     assert.same({ 8, 6 }, owned(t:advance(45).cluster, "w1", "w2"))
   end)
 
+  it("restarts no tenant for a new one while a cooldown holds a round open", function()
+    local description = { now = 1800000000, topics = {}, assignments = {},
+      members = { worker("w1", "t.*"), worker("w2", "t.*", "u.*"), worker("w3", "t.*") } }
+    for i, id in ipairs{ "w1", "w1", "w1", "w1", "w2", "w3" } do
+      description.topics[i] = topic("t." .. i, 1)
+      description.assignments[i] = { topic = "t." .. i, partition = 0, owner_id = id,
+        moved_at = id == "w1" and description.now or nil }
+    end
+    local policies = { rebalance = veena.shipped("rebalance", { cooldown_s = 3600 }) }
+    local t = veena.timeline(policies, veena.cluster(description)):advance(120)
+    t:with{ topics = { topic("u.1", 1), topic("u.2", 1) } }
+    assert.same({ 4, 3, 1 }, owned(t:advance(45).cluster, "w1", "w2", "w3"))
+  end)
+
   it("restarts no tenant for a broken one, which pauses its workers for a moment", function()
     local tenants = {}
     for i = 1, 9 do

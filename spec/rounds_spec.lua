@@ -173,6 +173,29 @@ describe("workers that are balanced by cpu", function()
     assert.same({}, workers:run(BY_CPU, 1800).moves)
   end)
 
+  it("move nothing for a burst while a cooldown keeps a round open", function()
+    local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "cpu", cooldown_s = 3 * HOUR_S }) }
+    local loads = {}
+    for i = 1, 48 do
+      loads[i] = 0.3
+    end
+    local description = describe_group(loads)
+    description.now = 1800000000
+    for _, a in ipairs(description.assignments) do
+      a.moved_at = a.owner_id == "w1" and description.now or nil
+    end
+    local workers = veena.brokers(veena.cluster(description), { noise = 0.05, report_s = 10 })
+    workers:run(policies, 900)
+    heat(workers, loads, "w1", 1.6)
+    workers:run(policies, 1800)
+    for number = 1, 47, 4 do
+      workers:set_load("jobs", number, { cpu = 1.5 })
+    end
+    assert.same({}, workers:run(policies, 60).moves)
+    heat(workers, loads, "w1", 1.6)
+    assert.same({}, workers:run(policies, 240).moves)
+  end)
+
   it("follow a load that keeps shifting ever more slowly, until they have been calm", function()
     local workers, loads = start{ report_s = 30 }
     ---@type fun(id: string): integer
@@ -350,6 +373,8 @@ describe("the round of an event", function()
     assert.matches("; a cooldown ends at 08:09 UTC$", plan.reason)
     plan = veena.try(veena.shipped("rebalance", { cooldown_s = 24 * HOUR_S }), veena.cluster(description))
     assert.matches("ends at 2027-01-16 07:59 UTC", plan.reason, 1, true)
+    plan = veena.try(veena.shipped("rebalance", { cooldown_s = math.maxinteger }), veena.cluster(description))
+    assert.matches("a cooldown ends at", plan.reason)
   end)
 
   it("names the end of a cooldown also while a rule holds other moves", function()
@@ -715,6 +740,20 @@ describe("a preview under a cooldown", function()
       { layout = veena.policy{ source = source } })
     assert.equal("it is blocked by cooldown_s until 08:10 UTC", plan.queue.waits[1].reason)
   end)
+
+  for _, cooling in ipairs{ "a", "b" } do
+    it("gives the time for an exchange whose partition on " .. cooling .. " has just moved", function()
+      local description = { now = 1800000000, topics = { { name = "t", partitions = 4 } }, assignments = {},
+        members = { { id = "a", stats = { bytes = 20e9 } }, { id = "b", stats = { bytes = 16e9 } } } }
+      for i, id in ipairs{ "a", "a", "b", "b" } do
+        description.assignments[i] = { topic = "t", partition = i - 1, owner_id = id,
+          stats = { bytes = id == "a" and 10e9 or 8e9 }, moved_at = id == cooling and description.now or nil }
+      end
+      local plan = veena.try(veena.shipped("rebalance", { cooldown_s = 600 }), veena.cluster(description))
+      assert.matches("blocked by cooldown_s%); a cooldown ends at 08:10 UTC$", plan.reason)
+      assert.equal("it is blocked by cooldown_s until 08:10 UTC", plan.queue.waits[1].reason)
+    end)
+  end
 
   it("lists the moves that it holds, and has not converged", function()
     local description = describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }

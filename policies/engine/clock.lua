@@ -74,8 +74,9 @@ end
 ---Rounds up to a minute, so that a reason stays the same from one pass to the next. Long waits get the date too.
 ---@type fun(plan: engine.Plan, at: number): string
 function clock.format(plan, at)
-  local format = math.max(plan.options.cooldown_s, plan.options.balance_after_s) > 12 * 3600 and "!%Y-%m-%d %H:%M UTC" or "!%H:%M UTC"
-  return os.date(format, math.ceil(at / 60) * 60) --[[@as string]]
+  local is_long = math.max(plan.options.cooldown_s, plan.options.balance_after_s) > 12 * 3600
+  local format = is_long and "!%Y-%m-%d %H:%M UTC" or "!%H:%M UTC"
+  return os.date(format, math.ceil(math.min(at, 2 ^ 37) / 60) * 60) --[[@as string]] -- A date needs a finite year.
 end
 
 -- ---- the seed ----

@@ -36,7 +36,7 @@ local rounds = {}
 ---@field eligible number how many members are
 ---@field standing number it rises when a worker that was held back may get shards again
 ---@field is_open number
----@field is_idle number it is open only to wait for reports
+---@field is_idle number it is open only to wait for reports, or for the end of a hold
 ---@field covers_load number the goals for a load may move
 ---@field is_lasting number no event has started the round
 ---@field is_proven number it may move for a slight gap in a rate; `open` and `holds` decide that
@@ -63,8 +63,6 @@ local rounds = {}
 ---@field holds integer the outcome's `held_count` when it began
 ---@field wishes engine.Wish[] for each step that had to wait
 
-local HOUR_S <const> = imbalances.HOUR_S
-
 -- ---- the start of a pass ----
 
 ---@type fun(plan: engine.Plan): boolean
@@ -83,7 +81,6 @@ local function open(plan, covers_load, is_lasting)
   local waiting = memory.since > 0 and plan.goals[memory.goal]
   local awaits_rate = waiting and imbalances.is_rate(waiting)
   local is_proven = is_lasting or memory.is_open == 1 and memory.is_idle == 0 and memory.is_proven == 1
-    and (plan.slots.moving > 0 or clock.is_recent(plan, model.totals(plan).moved_at, fleet.REPORT_S)) -- not just held
   memory.began_at = waiting and memory.since or clock.stamp(plan)
   memory.is_open = 1
   memory.is_idle = 0
@@ -109,10 +106,10 @@ end
 ---@type fun(plan: engine.Plan)
 local function open_lasting(plan)
   local memory = plan.round.memory
-  if memory.since - memory.ended_at >= HOUR_S then
+  if memory.since - memory.ended_at >= imbalances.HOUR_S then
     memory.pause_s = 0
   end
-  memory.pause_s = math.min(HOUR_S, math.max(2 * memory.pause_s, plan.options.balance_after_s))
+  memory.pause_s = math.min(imbalances.HOUR_S, math.max(2 * memory.pause_s, plan.options.balance_after_s))
   local goal = plan.goals[memory.goal]
   open(plan, goal and goal.find_gap and 1 or 0, true)
 end
@@ -305,7 +302,10 @@ function rounds.finish(plan)
   end
   if memory.is_open > 0 then -- It stays open until every member has reported after the last move.
     if round.is_busy or not is_conclusive then
-      memory.is_idle = 0
+      memory.is_idle = is_conclusive and memory.planned + plan.slots.moving == 0 and 1 or 0
+      if memory.is_idle == 1 and not clock.is_recent(plan, model.totals(plan).moved_at, plan.options.average_s) then
+        memory.is_proven = 0 -- A hold may last for hours, during which the round would chase any burst.
+      end
       memory.active_at = math.max(memory.active_at, clock.now(plan))
       if memory.is_lasting == 1 then
         memory.ended_at = clock.now(plan)

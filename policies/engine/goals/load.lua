@@ -162,8 +162,9 @@ end
 ---@param from engine.Member
 ---@param to engine.Member
 ---@param most number
+---@param ignored engine.Obstacle?
 ---@return engine.Partition[], engine.Obstacle?
-local function list_movable(plan, from, to, most)
+local function list_movable(plan, from, to, most, ignored)
   local account = plan.budget
   local looks = math.min(8 * most, account.work // 1000)
   local list = {}
@@ -172,7 +173,7 @@ local function list_movable(plan, from, to, most)
     for number in search.rotate(plan, entry) do
       local p = model.partition(plan, entry.topic, number)
       local why = why_not_exchangeable(plan, p, from, to)
-      if not why then
+      if not why or why == ignored then
         list[#list + 1] = p
       elseif not obstacle or why ~= obstacles.NO_TARGET then
         obstacle = why
@@ -191,17 +192,20 @@ end
 ---@type fun(plan: engine.Plan, move: engine.Move, back: engine.Partition?): engine.Obstacle?
 local function move_or_exchange(plan, move, back)
   local obstacle = objections.to_move(plan, move.p, move.from, move.to, back)
+    or back and objections.to_move(plan, back, move.to, move.from, move.p)
+    or back and slots.refuse_exchange(plan, move.p, back)
+  local latest = back and (back.record.moved_at or 0) > (move.p.record.moved_at or 0) and back or move.p
   if obstacle then
     return obstacle
-  elseif not back then
-    changes.move(plan, move, plan.cause)
-    return nil
-  end
-  obstacle = objections.to_move(plan, back, move.to, move.from, move.p) or slots.refuse_exchange(plan, move.p, back)
-  if not obstacle then
+  elseif objections.immovable(plan, latest) == obstacles.COOLDOWN then
+    outcome.postpone(plan, latest, plan.cause.kind, obstacles.COOLDOWN)
+    return obstacles.COOLDOWN
+  elseif back then
     changes.exchange(plan, move, back)
+  else
+    changes.move(plan, move, plan.cause)
   end
-  return obstacle
+  return nil
 end
 
 ---A leader that owes its report leaves its partitions counted as the mean, also on their followers. That guess must not
@@ -271,7 +275,7 @@ local function new_replica_measure(plan, sum, pool)
     return pick_by_load(plan, measure, query, least_gap() - measure.tolerance / 2)
   end
   function measure.threshold() return sum.is_secondary and least_gap() or measure.tolerance end
-  function measure.list(from, to) return list_movable(plan, from, to, candidates) end
+  function measure.list(from, to, ignored) return list_movable(plan, from, to, candidates, ignored) end
   function measure.apply(from, to, exchange)
     if is_mute(plan, sum.metric, to) then
       return obstacles.SIZES

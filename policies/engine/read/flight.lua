@@ -33,12 +33,9 @@ local function is_optional(move)
   if not (from and from.alive) or from.draining then
     return false
   end
-  for _, r in ipairs(move.p.record.replicas or {}) do
-    if r.id == from.id then
-      return r.in_sync == true
-    end
-  end
-  return true
+  local replicas = move.p.record.replicas or {}
+  local position = tables.find(replicas, "id", from.id)
+  return not position or replicas[position].in_sync == true
 end
 
 ---Counts a move that continues. It is optional if it only improves the layout or the balance. No repair displaces the

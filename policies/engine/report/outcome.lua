@@ -57,22 +57,23 @@ function outcome.new()
   return { obstacles = {}, notes = {}, planned_by = {}, postponed = {}, is_postponed = {}, holds = {}, held_count = 0 }
 end
 
----Several searches may come upon one held partition, which is listed once.
----@type fun(record: engine.Outcome, p: engine.Partition, cause: string): boolean?
-local function is_repeated(record, p, cause)
+---Returns true if the hold is new. Several searches may come upon one held partition, which is listed once.
+---@type fun(record: engine.Outcome, p: engine.Partition, cause: string): boolean
+local function count_hold(record, p, cause)
   local name = ("%s %s/%d"):format(cause, p.topic, p.partition)
-  local was_postponed = record.is_postponed[name]
+  local is_new = not record.is_postponed[name]
   record.is_postponed[name] = true
-  return was_postponed
+  record.held_count = record.held_count + 1
+  return is_new
 end
 
 ---Records what keeps a partition's move from starting, for `veena why`. Half of the list is kept for the rules.
 ---@type fun(plan: engine.Plan, p: engine.Partition, cause: string, obstacle: engine.Obstacle)
 function outcome.postpone(plan, p, cause, obstacle)
   local list = plan.outcome.postponed
-  local at = obstacle == obstacles.COOLDOWN and (p.record.moved_at or 0) + plan.options.cooldown_s or nil
+  local at = obstacle == obstacles.COOLDOWN and (p.record.moved_at or 0) + 0.0 + plan.options.cooldown_s or nil
   plan.outcome.ends_at = at and math.min(at, plan.outcome.ends_at or at) or plan.outcome.ends_at
-  if #list < POSTPONED_MAX // 2 and not (at and is_repeated(plan.outcome, p, cause)) then
+  if (not at or count_hold(plan.outcome, p, cause)) and #list < POSTPONED_MAX // 2 then
     list[#list + 1] = { topic = p.topic, partition = p.partition, cause = cause, obstacle = obstacle, at = at }
   end
 end
@@ -93,8 +94,7 @@ end
 function outcome.hold(plan, move, cause, refusal)
   local record = plan.outcome
   local p = move.p
-  record.held_count = record.held_count + 1
-  if is_repeated(record, p, cause) then
+  if not count_hold(record, p, cause) then
     return
   end
   local hold = find_hold(record.holds, p, cause, refusal)
@@ -120,9 +120,6 @@ end
 function outcome.note(plan, obstacle, format, ...)
   local record = plan.outcome
   local goal = plan.goal
-  if obstacle == obstacles.COOLDOWN then
-    record.held_count = record.held_count + 1
-  end
   if not record.obstacles[goal.name] then
     record.obstacles[goal.name] = obstacle
     table.insert(record.notes, { goal = goal, obstacle = obstacle, subject = format:format(...) })

@@ -19,7 +19,7 @@ local exchanges = {}
 ---@field is_active fun(): boolean balancing has started
 ---@field is_secondary? boolean not the sum of `metric`, which single moves even out whatever the partitions' sizes
 ---@field limit? engine.Limit
----@field list fun(from: engine.Member, to: engine.Member): engine.Partition[], engine.Obstacle? what may change hands
+---@field list fun(from: engine.Member, to: engine.Member, ignored: any): engine.Partition[], engine.Obstacle?
 ---@field apply fun(from: engine.Member, to: engine.Member, exchange: engine.Exchange): engine.Obstacle?
 
 ---What the first goal for a load lets an exchange shift. The search tries only two partners for each partition, so it
@@ -119,23 +119,23 @@ local function list_exchanges(plan, measure, from, to, given, taken)
 end
 
 ---Plans the exchange or move that narrows the gap between two members most. Returns nil, or else the obstacle.
----@type fun(plan: engine.Plan, measure: engine.SumMeasure, from: engine.Member, to: engine.Member): engine.Obstacle?
-local function narrow(plan, measure, from, to)
+---@type fun(plan: engine.Plan, measure: engine.SumMeasure, from: engine.Member, to: engine.Member, ignored: any): any
+local function narrow(plan, measure, from, to, ignored)
   local closed_by = not plan.plans_transfers and closed.guess(plan, from, to)
   if closed_by then
     return closed_by
   end
-  local given, obstacle = measure.list(from, to)
+  local given, obstacle = measure.list(from, to, ignored)
   if not given[1] then
     return obstacle or SIZES
   end
-  local taken = weigh(measure, from.responsive and measure.list(to, from) or {})
+  local taken = weigh(measure, from.responsive and measure.list(to, from, ignored) or {})
   table.insert(taken, 1, { value = 0, load = 0 }) -- Taking nothing in return makes a single move.
   local candidates, limited_by = list_exchanges(plan, measure, from, to, weigh(measure, given), taken)
   obstacle = limited_by or SIZES
   for _, exchange in ipairs(candidates) do
     obstacle = measure.apply(from, to, exchange)
-    if not obstacle then
+    if not obstacle or obstacle == ignored then
       break
     end
   end
@@ -175,6 +175,9 @@ local function bring_in(plan, measure, members, is_fullest)
       why = obstacles.SITES
     else
       why = narrow(plan, measure, from, to)
+      if why and plan.options.cooldown_s > 0 and not plan.plans_transfers then
+        why = narrow(plan, measure, from, to, obstacles.COOLDOWN) -- This finds the exchange that a cooldown holds.
+      end
       if not why then
         return is_fullest and to or from
       elseif why ~= obstacles.UNSHARED then

@@ -1,5 +1,5 @@
 -- The team deploys further services beside the running ones: tenants, shards that warm up, a broken release, and
--- shards that grow.
+-- shards of uneven sizes.
 
 local assert = require "luassert"
 local harness = require "cluster.harness"
@@ -24,7 +24,7 @@ local function deploy(name, topics, options)
 		echo "WORKER_COMMAND=$program" >>$name.env
 		for w in w1 w2 w3; do
 			scp $name.env $name.token $w:/etc/veena-worker/
-			scp clients/service $w:/opt/jobs/
+			scp clients/service clients/is-ready $w:/opt/jobs/
 			ssh $w systemctl enable --now veena-worker@$name
 			until veena members get $w-$name; do sleep 0.2; done
 		done]], name, topics, options, PROBE, PROGRAM)
@@ -138,21 +138,21 @@ local function list_shards(topic, worker)
 	return shards
 end
 
--- Three shards of one worker grow. Nothing may restart before their round, which must make the moves of the preview.
+-- One worker gets all three heavy shards. Nothing may restart before their round, which must make the moves of the preview.
 -- The round is due after over five minutes, so only SCALE=full waits for it.
 function services.rounds()
 	local SHARDS = 18
-	deploy("grown", "grown", "")
+	local heavy = { "0", "3", "6" }
+	run("mkdir -p heavy/sized && (cd heavy/sized && touch %s)", table.concat(heavy, " "))
+	deploy("sized", "sized", "--ready-check /opt/jobs/is-ready")
 	operator.follow(WORKERS, "Balance shards by CPU", { replace = { ["=cpu"] = "=memory" } })
-	run("veena topics create grown --partitions %d --stateless", SHARDS)
-	await_running("grown", SHARDS)
-	local heavy = { table.unpack(list_shards("grown", "w1-grown"), 1, 3) }
-	run("mkdir -p heavy/grown && cd heavy/grown && touch " .. table.concat(heavy, " "))
-	await("all three have reported", [[test $(veena --json stats grown | grep -oE '"memory": *2[0-9]{8}' | wc -l) -ge 3]])
+	run("veena topics create sized --partitions %d --stateless", SHARDS)
+	await_running("sized", SHARDS)
+	await("all three have reported", [[test $(veena --json stats sized | grep -oE 'memory": *2[0-9]{8}' | wc -l) = 3]])
 
-	await("a move waits", "veena why grown | grep 'a round of balancing starts by'")
+	await("a move waits", "veena why sized | grep 'a round of balancing starts by'")
 	await("the decisions show it", "veena decisions --kind rebalance | grep 'a round of balancing starts by'")
-	local preview = run("veena simulate"):match("workers of grown:.-\nresult")
+	local preview = run("veena simulate"):match("workers of sized:.-\nresult")
 	local starts = SHARDS + assert(preview:match("\nmoves +(%d+)"), preview)
 	local hour, minute = preview:match("\nmoves that wait .* starts by (%d+):(%d+) UTC")
 	local wait_s = (assert(hour, preview) * 3600 + minute * 60 - os.time()) % 86400
@@ -167,17 +167,17 @@ function services.rounds()
 	end
 
 	await("the shards have moved", ("test $(grep -c ^start services.log) -ge %d"):format(starts))
-	await("the round ends", "veena simulate | sed -n '/workers of grown:/,/^moves/p' | grep -E '^moves +0$'")
-	for _, worker in ipairs { "w1-grown", "w2-grown", "w3-grown" } do
+	await("the round ends", "veena simulate | sed -n '/workers of sized:/,/^moves/p' | grep -E '^moves +0$'")
+	for _, worker in ipairs { "w1-sized", "w2-sized", "w3-sized" } do
 		local count = 0
-		for _, number in ipairs(list_shards("grown", worker)) do
+		for _, number in ipairs(list_shards("sized", worker)) do
 			count = count + (tablex.find(heavy, number) and 1 or 0)
 		end
 		assert.equal(1, count, worker)
 	end
 	assert.equal(starts, count_starts())
 	run("veena --yes policy set rebalance extra_metrics= balance_after_s=")
-	remove("grown", "grown")
+	remove("sized", "sized")
 end
 
 return services

@@ -138,8 +138,8 @@ local function list_shards(topic, worker)
 	return shards
 end
 
--- One worker gets all three heavy shards. Nothing may restart before their round, which must make the moves of the preview.
--- The round is due after over five minutes, so only SCALE=full waits for it.
+-- One worker gets all three heavy shards. Nothing may restart before their round, which must make the moves of the
+-- preview. The round is due after five minutes, so only SCALE=full waits for it.
 function services.rounds()
 	local SHARDS = 18
 	local heavy = { "0", "3", "6" }
@@ -148,7 +148,7 @@ function services.rounds()
 	operator.follow(WORKERS, "Balance shards by CPU", { replace = { ["=cpu"] = "=memory" } })
 	run("veena topics create sized --partitions %d --stateless", SHARDS)
 	await_running("sized", SHARDS)
-	await("all three have reported", [[test $(veena --json stats sized | grep -oE 'memory": *2[0-9]{8}' | wc -l) = 3]])
+	await("all have reported", ("test $(veena --json stats sized | grep -o memory | wc -l) = %d"):format(SHARDS))
 
 	await("a move waits", "veena why sized | grep 'a round of balancing starts by'")
 	await("the decisions show it", "veena decisions --kind rebalance | grep 'a round of balancing starts by'")

@@ -128,6 +128,22 @@ describe("a mixed group of workers", function()
     assert.same({ 4, 3, 1 }, owned(t:advance(45).cluster, "w1", "w2", "w3"))
   end)
 
+  it("goes on filling a new worker at a rule's pace while tenants come", function()
+    local description = { topics = {}, assignments = {}, members = { worker("w1", "t.*"), worker("w2", "t.*") } }
+    for i = 1, 16 do
+      description.topics[i] = topic("t." .. i, 1)
+      description.assignments[i] = { topic = "t." .. i, partition = 0, owner_id = "w1" }
+    end
+    local policies = { rebalance = veena.policy{ source = [[--!veena 2
+      return require("shipped.rebalance").with{ name = "paced",
+        may_start = function(plan) return plan.recent(120).moves < 1 end }]] } }
+    local t = veena.timeline(policies, veena.cluster(description))
+    for i = 1, 4 do
+      t:advance(190):with{ topics = { topic("t.new" .. i, 1) } }
+    end
+    assert.same({ 10, 10 }, owned(t:advance(45).cluster, "w1", "w2"))
+  end)
+
   it("restarts no tenant for a broken one, which pauses its workers for a moment", function()
     local tenants = {}
     for i = 1, 9 do

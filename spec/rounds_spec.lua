@@ -196,6 +196,21 @@ describe("workers that are balanced by cpu", function()
     assert.same({}, workers:run(policies, 240).moves)
   end)
 
+  it("finish a slight correction at the pace of a rule", function()
+    local policies = { rebalance = veena.policy{ params = { extra_metrics = "cpu" }, source = [[--!veena 2
+      return require("shipped.rebalance").with{ name = "paced",
+        may_start = function(plan) return plan.recent(600).moves < 2 end }]] } }
+    local loads = {}
+    for i = 1, 160 do
+      loads[i] = 0.3
+    end
+    local workers = veena.brokers(veena.cluster(describe_group(loads)), { noise = 0.02, report_s = 30 })
+    workers:run(policies, 900)
+    heat(workers, loads, "w1", 1.35)
+    workers:run(policies, 3000)
+    assert(find_gap(workers) < 0.1, find_gap(workers))
+  end)
+
   it("follow a load that keeps shifting ever more slowly, until they have been calm", function()
     local workers, loads = start{ report_s = 30 }
     ---@type fun(id: string): integer

@@ -148,9 +148,10 @@ end
 ---@param measure engine.SumMeasure
 ---@param members engine.Member[]
 ---@param is_fullest boolean
+---@param ignored engine.Obstacle? the search includes the partitions that it holds, and ends at the first that fits
 ---@return engine.Member? partner
 ---@return engine.Obstacle? obstacle
-local function bring_in(plan, measure, members, is_fullest)
+local function bring_in(plan, measure, members, is_fullest, ignored)
   local field = measure.field
   local scale = measure.scale
   local tried = 0
@@ -174,12 +175,11 @@ local function bring_in(plan, measure, members, is_fullest)
     elseif measure.is_barred(from, to) then
       why = obstacles.SITES
     else
-      why = narrow(plan, measure, from, to)
-      if why and plan.options.cooldown_s > 0 and not plan.plans_transfers then
-        why = narrow(plan, measure, from, to, obstacles.COOLDOWN) -- This finds the exchange that a cooldown holds.
-      end
+      why = narrow(plan, measure, from, to, ignored)
       if not why then
         return is_fullest and to or from
+      elseif why == ignored then
+        return nil, why
       elseif why ~= obstacles.UNSHARED then
         tried = tried + 1
       end
@@ -231,6 +231,9 @@ function exchanges.even_out(plan, members, measure)
       if partner then
         is_fullest = not is_fullest
       end
+    end
+    if not (partner or first_obstacle or plan.plans_transfers) and plan.options.cooldown_s > 0 then
+      partner, obstacle = bring_in(plan, measure, members, is_fullest, obstacles.COOLDOWN)
     end
     local m = table.remove(members, is_fullest and 1 or #members)
     if partner then

@@ -245,7 +245,7 @@ local function even_out(plan, state, pool)
       end
       local obstacle = state.obstacle_of[to]
       if obstacle == obstacles.LEADER_LOAD then
-        outcome.accept(plan, obstacle) -- Uneven counts are the price of an even load, and no fault.
+        outcome.note(plan, obstacle) -- Uneven counts are the price of an even load, and no fault.
       elseif obstacle then
         is_restarting = is_restarting or obstacle == obstacles.IN_FLIGHT or obstacle == obstacles.DEGRADED
         outcome.note(plan, obstacle, "%s leads %d, %s only %d", from.id, from.leads, to.id, to.leads)

@@ -156,10 +156,10 @@ function fleet.find_pool(plan, topic)
   return labels[tag] or ""
 end
 
----Inserts an item into a list that is sorted by `less`.
----@type fun(list: table, item: any, less: fun(a: any, b: any): boolean)
-function fleet.insert(list, item, less)
-  local low, high = 1, #list + 1
+---Returns the position at which the item belongs in a list that is sorted by `less` from `low` on.
+---@type fun(list: table, item: any, less: (fun(a: any, b: any): boolean), low: integer): integer
+function fleet.find_position(list, item, less, low)
+  local high = #list + 1
   while low < high do
     local middle = (low + high) // 2
     if less(item, list[middle]) then
@@ -168,7 +168,12 @@ function fleet.insert(list, item, less)
       low = middle + 1
     end
   end
-  table.insert(list, low, item)
+  return low
+end
+
+---@type fun(list: table, item: any, less: fun(a: any, b: any): boolean)
+function fleet.insert(list, item, less)
+  table.insert(list, fleet.find_position(list, item, less, 1), item)
 end
 
 ---@type fun(list: table, item: any): any

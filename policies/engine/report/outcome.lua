@@ -115,21 +115,15 @@ function outcome.count_changes(plan, count)
   plan.cluster:log(("goal %s planned %d changes"):format(plan.goal.name, count))
 end
 
----Records why the current goal is not met. Only its first note is kept.
----@type fun(plan: engine.Plan, obstacle: engine.Obstacle, format: string, ...: any)
+---Records why the current goal is not met. Only its first obstacle is kept, and reported only if it has a `format`.
+---@type fun(plan: engine.Plan, obstacle: engine.Obstacle, format: string?, ...: any)
 function outcome.note(plan, obstacle, format, ...)
   local record = plan.outcome
   local goal = plan.goal
   if not record.obstacles[goal.name] then
     record.obstacles[goal.name] = obstacle
-    table.insert(record.notes, { goal = goal, obstacle = obstacle, subject = format:format(...) })
+    record.notes[#record.notes + 1] = format and { goal = goal, obstacle = obstacle, subject = format:format(...) }
   end
-end
-
----Records an obstacle that ends the current goal's search, but is not worth reporting.
----@type fun(plan: engine.Plan, obstacle: engine.Obstacle)
-function outcome.accept(plan, obstacle)
-  plan.outcome.obstacles[plan.goal.name] = obstacle
 end
 
 ---Records something that will pass by itself, and until then holds up a goal.

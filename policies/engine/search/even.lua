@@ -6,6 +6,7 @@ local budget = require "engine.budget"
 local changes = require "engine.admit.changes"
 local clock = require "engine.clock"
 local closed = require "engine.search.closed"
+local fleet = require "engine.read.fleet"
 local obstacles = require "engine.report.obstacles"
 local outcome = require "engine.report.outcome"
 local search = require "engine.search.search"
@@ -136,16 +137,7 @@ end
 ---@type fun(list: engine.Member[], position: integer, less: fun(a: engine.Member, b: engine.Member): boolean): integer
 local function sink(list, position, less)
   local m = list[position]
-  local low = position
-  local high = #list
-  while low < high do
-    local middle = (low + high + 1) // 2
-    if less(m, list[middle]) then
-      high = middle - 1
-    else
-      low = middle
-    end
-  end
+  local low = fleet.find_position(list, m, less, position + 1) - 1
   table.move(list, position + 1, low, position)
   list[low] = m
   return 2 * (low - position)

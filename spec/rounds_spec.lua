@@ -550,6 +550,19 @@ describe("brokers", function()
     check_events_move_nothing(brokers, policies)
   end)
 
+  it("finish a slight correction of the leaders' load at the pace of a rule", function()
+    local policies = { layout = veena.shipped("layout", { leader_metric = "rate" }),
+      rebalance = veena.policy{ source = [[--!veena 2
+        return require("shipped.rebalance").with{ name = "paced", causes = { "transfer" },
+          may_start = function(plan) return plan.recent(600).transfers < 1 end }]] } }
+    local brokers = start_brokers(3, 3, draw_rates(1, 90, 1e8, 0), { noise = 0.02, report_s = 60 })
+    brokers:run(policies, 1900)
+    for _, a in ipairs(brokers.cluster:assignments("t")) do
+      brokers:set_load("t", a.partition, { bytes = 1e8, rate = a.owner_id == "b1" and 1400 or 1000 })
+    end
+    assert.is_true(brokers:run(policies, HOUR_S).leader_changes >= 4)
+  end)
+
   it("give new ones their share of a rate in the round that fills them with bytes", function()
     local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "rate", tolerance = 0.25 }) }
     for seed = 1, 4 do
@@ -769,6 +782,16 @@ describe("a preview under a cooldown", function()
       assert.equal("it is blocked by cooldown_s until 08:10 UTC", plan.queue.waits[1].reason)
     end)
   end
+
+  it("shows such an exchange also beside a shard that nothing can help", function()
+    local description = describe_group{ 12, 3, 2, 2.5, 0, 3, 2, 2.5, 0, 0, 0, 0, 0, 0, 0, 0 }
+    description.now = 1800000000
+    for _, a in ipairs(description.assignments) do
+      a.moved_at = description.now
+    end
+    local policy = veena.shipped("rebalance", { extra_metrics = "cpu", cooldown_s = 600 })
+    assert.matches("a cooldown ends at 08:10 UTC$", veena.try(policy, veena.cluster(description)).reason)
+  end)
 
   it("lists the moves that it holds, and has not converged", function()
     local description = describe_group{ 1, 1, 1, 1, 1, 1, 1, 1 }

@@ -303,9 +303,8 @@ function rounds.finish(plan)
   if memory.is_open > 0 then -- It stays open until every member has reported after the last move.
     if round.is_busy or not is_conclusive then
       -- A hold may last for hours, in which the round would chase any burst. But a rule may only pace the moves.
-      local still_s = plan.outcome.holds[1] and imbalances.HOUR_S / 2 or fleet.REPORT_S
-      local is_stuck = is_conclusive and memory.planned + plan.slots.moving == 0
-        and not clock.is_recent(plan, model.totals(plan).moved_at, still_s)
+      local recent = plan.cluster:engine_recent(plan.outcome.holds[1] and imbalances.HOUR_S / 2 or fleet.REPORT_S)
+      local is_stuck = is_conclusive and memory.planned + plan.slots.moving + recent.moves + recent.transfers == 0
       memory.is_idle = is_stuck and 1 or 0
       memory.is_proven = is_stuck and 0 or memory.is_proven
       memory.active_at = math.max(memory.active_at, clock.now(plan))

@@ -139,8 +139,7 @@ end
 function model.totals(plan)
   if not plan.totals then
     local options = plan.options
-    local needs_history = plan.has_load or plan.has_allowed or plan.has_hooks or plan.held ~= nil
-      or options.leaders == "preferred"
+    local needs_history = plan.has_load or plan.has_allowed or plan.has_hooks or options.leaders == "preferred"
     plan.totals = plan.cluster:survey(plan.members,
       { metric = options.metric, shared = plan.is_audit, pool_label = options.pool_tag, history = needs_history,
         leaders = plan.role == "plan", skew = model.SKEW, skew_ratio = model.SKEW_RATIO })

@@ -3,6 +3,7 @@
 -- It does the same for leaderships. Every change narrows the gap between two members, so the search ends.
 
 local budget = require "engine.budget"
+local clock = require "engine.clock"
 local closed = require "engine.search.closed"
 local fleet = require "engine.read.fleet"
 local obstacles = require "engine.report.obstacles"
@@ -220,6 +221,8 @@ function exchanges.even_out(plan, members, measure)
   charge(plan.budget, 300 * #members)
   local widest_gap = measure.describe(members[1], members[#members])
   local first_obstacle
+  local may_cool = plan.options.cooldown_s > 0 and not plan.plans_transfers
+    and clock.is_recent(plan, plan.survey.moved_at, plan.options.cooldown_s)
   while search.is_open(plan) and members[2] and level(members[1]) - level(members[#members]) > measure.threshold() do
     local median = level(members[(#members + 1) // 2])
     local above = level(members[1]) - median
@@ -232,7 +235,7 @@ function exchanges.even_out(plan, members, measure)
         is_fullest = not is_fullest
       end
     end
-    if not (partner or first_obstacle or plan.plans_transfers) and plan.options.cooldown_s > 0 then
+    if may_cool and not partner and not (first_obstacle and plan.outcome.ends_at) then -- Show one wait, at least.
       partner, obstacle = bring_in(plan, measure, members, is_fullest, obstacles.COOLDOWN)
     end
     local m = table.remove(members, is_fullest and 1 or #members)

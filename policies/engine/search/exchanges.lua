@@ -221,8 +221,7 @@ function exchanges.even_out(plan, members, measure)
   charge(plan.budget, 300 * #members)
   local widest_gap = measure.describe(members[1], members[#members])
   local first_obstacle
-  local may_cool = plan.options.cooldown_s > 0 and not plan.plans_transfers
-    and clock.is_recent(plan, plan.survey.moved_at, plan.options.cooldown_s)
+  local may_cool = not plan.plans_transfers and clock.is_recent(plan, plan.survey.moved_at, plan.options.cooldown_s)
   while search.is_open(plan) and members[2] and level(members[1]) - level(members[#members]) > measure.threshold() do
     local median = level(members[(#members + 1) // 2])
     local above = level(members[1]) - median
@@ -235,7 +234,8 @@ function exchanges.even_out(plan, members, measure)
         is_fullest = not is_fullest
       end
     end
-    if may_cool and not partner and not (first_obstacle and plan.outcome.ends_at) then -- Show one wait, at least.
+    local seeks_wait = not first_obstacle or #members <= PARTNERS and not plan.outcome.ends_at -- It doubles the work.
+    if may_cool and seeks_wait and not partner then
       partner, obstacle = bring_in(plan, measure, members, is_fullest, obstacles.COOLDOWN)
     end
     local m = table.remove(members, is_fullest and 1 or #members)

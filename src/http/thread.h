@@ -92,9 +92,9 @@ struct http_thread {
 	uint64_t timer_ms;             /* when it fires; never later than the next deadline */
 	struct http_conn *connections; /* all */
 	struct http_list deadlines[HTTP_DEADLINE_END];
-	struct http_conn *resume;          /* paused at a limit, with requests still to process */
-	LIST_HEAD(, http_conn) handshakes; /* those whose TLS ClientHello waits, the newest first */
-	struct http_conn *dead;            /* closed, freed at the end of the turn */
+	struct http_conn *resume;                         /* paused at a limit, with requests still to process */
+	LIST_HEAD(http_handshakes, http_conn) handshakes; /* those whose TLS ClientHello waits, the newest first */
+	struct http_conn *dead;                           /* closed, freed at the end of the turn */
 	struct http_watch_room watch;
 	struct http_holders holders;
 	size_t backups; /* being sent */

@@ -52,7 +52,9 @@ static LUA_JUMPS struct blame_verdict read_verdict(lua_State *L, struct arena *a
 		lua_pop(L, 2);
 	}
 	lua_pop(L, 1);
-	return blame_verdict_is_empty(&verdict) ? (struct blame_verdict){ 0 } : verdict;
+	if (blame_verdict_is_empty(&verdict))
+		return (struct blame_verdict){ 0 };
+	return verdict;
 }
 
 static LUA_JUMPS int decide_group(lua_State *L)

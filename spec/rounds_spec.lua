@@ -404,6 +404,24 @@ describe("the round of an event", function()
       veena.try(rebalance, veena.cluster(description)).reason)
   end)
 
+  it("reaches a permitted exchange under a cooldown, behind many workers that nothing can help", function()
+    local description = { now = 1800000000, members = {}, topics = { { name = "jobs", partitions = 8 * 100 } },
+      assignments = {} }
+    for i = 1, 100 do
+      description.members[i] = { id = "w" .. i, kind = "worker", stats = { cpu = 1.5 } }
+      local loads = i <= 18 and { 12 } or i == 99 and { 3, 3 } or i == 100 and { 1.2, 1.2 } or { 2, 2 }
+      for k = 1, 8 do
+        table.insert(description.assignments, { topic = "jobs", partition = #description.assignments,
+          owner_id = "w" .. i, stats = { cpu = loads[k] or 0.001 } })
+      end
+    end
+    description.assignments[1].moved_at = description.now
+    local policy = veena.shipped("rebalance", { extra_metrics = "cpu", cooldown_s = HOUR_S })
+    local workers = veena.brokers(veena.cluster(description), { report_s = 60 })
+    workers:run({ rebalance = policy }, 300)
+    assert.near(workers:load("w99", "cpu"), workers:load("w100", "cpu"), 0.1)
+  end)
+
   it("waits for a cooldown, and moves as soon as that ends", function()
     local policies = { rebalance = veena.shipped("rebalance", { extra_metrics = "cpu", cooldown_s = 900 }) }
     local workers = veena.brokers(veena.cluster(describe_cooling_group()), { report_s = 10 })

@@ -221,7 +221,8 @@ function exchanges.even_out(plan, members, measure)
   charge(plan.budget, 300 * #members)
   local widest_gap = measure.describe(members[1], members[#members])
   local first_obstacle
-  local may_cool = not plan.plans_transfers and clock.is_recent(plan, plan.survey.moved_at, plan.options.cooldown_s)
+  local cooldown_s = plan.plans_transfers and 0 or plan.options.cooldown_s
+  local may_cool = cooldown_s > 0 and clock.is_recent(plan, plan.survey.moved_at, cooldown_s)
   while search.is_open(plan) and members[2] and level(members[1]) - level(members[#members]) > measure.threshold() do
     local median = level(members[(#members + 1) // 2])
     local above = level(members[1]) - median
@@ -234,7 +235,8 @@ function exchanges.even_out(plan, members, measure)
         is_fullest = not is_fullest
       end
     end
-    local seeks_wait = not first_obstacle or #members <= PARTNERS and not plan.outcome.ends_at -- It doubles the work.
+    -- A second search finds what a cooldown holds. It doubles the work, so large groups get it only once.
+    local seeks_wait = not first_obstacle or #members <= PARTNERS and not plan.outcome.ends_at
     if may_cool and seeks_wait and not partner then
       partner, obstacle = bring_in(plan, measure, members, is_fullest, obstacles.COOLDOWN)
     end

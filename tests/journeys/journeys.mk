@@ -6,7 +6,7 @@ TOOL_SPECS += tests/journeys/ledger_spec.lua
 
 journeys_run = $(call LUA_PATHS,release) LUA=$(LUA) tests/journeys/run $(JOURNEYS)
 # $1 scale
-journeys_line = counts 1800 journeys/week SCALE=$1 $(journeys_run)
+journeys_line = counts $(if $(filter full,$1),2200,1800) journeys/week SCALE=$1 $(journeys_run)
 
 .PHONY: journeys journeys-build journeys-old-release deps-journeys
 deps-journeys:

@@ -50,6 +50,8 @@ return {
     w:sleep(2)
     if target.conversation.last.complete then
       w:fail(("%s completed a move that %s had not been told of"):format(target.id, source.id))
+    elseif source.conversation.last.abort then -- A source that has frozen may give up before the target completes.
+      w:fail(("%s aborted a move that it had not been told of"):format(source.id))
     end
     steps.expect_no_failure(w, target)
   end },

@@ -7,6 +7,7 @@ local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local HEARTBEATS = "/heartbeat$"
+local ATTEMPTS = 5
 local START_S = 3 -- A process that has not registered by then is taken to have refused.
 
 -- The followers are cut off too, so that they keep fetching and only the lease stops the leader.
@@ -14,6 +15,25 @@ local function cut_off(w)
   for _, b in ipairs(w.brokers) do
     b:disturb{ mode = "lose" }
   end
+end
+
+-- Writes to the leader just after the end of a lease that it received late. Returns false if the machine was too busy
+-- to hit that moment.
+local function write_after_late_lease(w, p)
+  local leader = w:assignment(p).leader
+  local delay_s = w.options.failover_s * 0.22 -- This is a little less than the heartbeat's timeout.
+  leader:disturb{ mode = "delay", delay_s = delay_s, only = HEARTBEATS, direction = "response" }
+  w:sleep(w.options.failover_s)
+  cut_off(w)
+  local lease_end = leader.conversation:lease_end()
+  w:sleep(math.max(0, lease_end + 0.01 - kit.now()))
+  local is_on_time = kit.now() < lease_end + delay_s / 4
+  traffic.probe(w, leader, p, w.options.failover_s / 2)
+  w:wait(leader.id .. " did not report that its lease had run out", function()
+    local heartbeat = leader.conversation.last.heartbeat
+    return leader.conversation.is_opaque or heartbeat and heartbeat.body.lease_valid == false
+  end)
+  return is_on_time or leader.conversation.is_opaque
 end
 
 -- Starts a process that is no part of the cluster, and returns whether it tried to register.
@@ -51,16 +71,15 @@ return {
   end },
 
   { name = "late-response", rule = "lease", about = "Heartbeats are answered late", short = true, run = function(w)
-    local leader = w:assignment(w:create{ replicas = 3 }).leader
-    -- This is a little less than the heartbeat's timeout.
-    leader:disturb{ mode = "delay", delay_s = w.options.failover_s * 0.22, only = HEARTBEATS, direction = "response" }
-    w:sleep(w.options.failover_s)
-    cut_off(w)
-    w:sleep(w.options.failover_s * 1.2)
-    w:wait(leader.id .. " did not report that its lease had run out", function()
-      local heartbeat = leader.conversation.last.heartbeat
-      return leader.conversation.is_opaque or heartbeat and heartbeat.body.lease_valid == false
-    end)
+    local p = w:create{ replicas = 3 }
+    for _ = 1, ATTEMPTS do
+      if write_after_late_lease(w, p) then
+        return
+      end
+      w:heal()
+      w:wait_healthy(p)
+    end
+    w.untested = "a write just after the end of a late lease: the machine was too busy"
   end },
 
   { name = "late-write", rule = "lease", about = "The lease runs out during a write", short = true, run = function(w)

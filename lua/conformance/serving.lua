@@ -22,7 +22,10 @@ function serving.begin(b, p)
 end
 
 -- A store that is fenced from outside, such as Redis, follows its agent's knowledge only after a delay.
-local function is_checked(b, call)
+---@param b conformance.Broker
+---@param call conformance.Call
+---@return boolean?
+function serving.is_checked(b, call)
   local c = b.conversation
   return c == call.conversation and not c.is_opaque and c.features.protocol_4 and not b.world.adapter.quorum
 end
@@ -146,7 +149,7 @@ end
 ---@param write conformance.Call
 ---@return string? id
 function serving.missing_follower(b, p, write)
-  for _, journal in pairs(is_checked(b, write) and b.conversation.journals or {}) do
+  for _, journal in pairs(serving.is_checked(b, write) and b.conversation.journals or {}) do
     local at, id = replicated_at(b, conversation.told(journal, p.key), write)
     if at == math.huge then
       return id
@@ -171,7 +174,7 @@ end
 ---@param p conformance.Partition
 ---@param write conformance.Write
 function serving.check_write(b, p, write)
-  if not is_checked(b, write) then
+  if not serving.is_checked(b, write) then
     return
   end
   local what = ("%s acknowledged %s on %s"):format(b.id, write.name, p.name)
@@ -199,7 +202,7 @@ end
 ---@param read conformance.Call
 ---@return integer? epoch the lowest in which it can have been served, if that is known
 function serving.check_read(b, p, read)
-  if not is_checked(b, read) then
+  if not serving.is_checked(b, read) then
     return nil
   end
   local lowest, _, obstacle = find_epochs(b, p, read, false)

@@ -3,11 +3,13 @@
 
 local broker = require "veena.conformance.broker"
 local kit = require "veena.conformance.kit"
+local serving = require "veena.conformance.serving"
 local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local HEARTBEATS = "/heartbeat$"
 local ATTEMPTS = 5
+local BEFORE_HEDGE_S = 0.08 -- The libraries repeat an unanswered heartbeat after 0.1 s.
 local START_S = 3 -- A process that has not registered by then is taken to have refused.
 
 -- The followers are cut off too, so that they keep fetching and only the lease stops the leader.
@@ -17,23 +19,40 @@ local function cut_off(w)
   end
 end
 
--- Writes to the leader just after the end of a lease that it received late. Returns false if the machine was too busy
--- to hit that moment.
-local function write_after_late_lease(w, p)
+-- Delays the response to b's next heartbeat, and then cuts every broker off. The heartbeat's hedged copies are lost,
+-- because their leases would end later. Returns true if that response has arrived.
+local function answer_last_heartbeat_late(w, b, delay_s)
+  local from = kit.now()
+  local heartbeat
+  b:disturb{ mode = "delay", delay_s = delay_s, only = HEARTBEATS, direction = "response" }
+  repeat
+    w:sleep(0.02)
+    heartbeat = b.conversation:sent("heartbeat", from)[1]
+  until heartbeat or kit.now() > from + w.options.failover_s
+  if heartbeat then
+    b:disturb{ mode = "lose", from = heartbeat.at + BEFORE_HEDGE_S }
+    w:sleep(delay_s + BEFORE_HEDGE_S)
+  end
+  cut_off(w)
+  return heartbeat and heartbeat.status == 200
+end
+
+-- Writes to the leader just after the end of a lease that it received late. Returns true if the tester was too slow.
+local function misses_late_lease(w, p)
   local leader = w:assignment(p).leader
   local delay_s = w.options.failover_s * 0.22 -- This is a little less than the heartbeat's timeout.
-  leader:disturb{ mode = "delay", delay_s = delay_s, only = HEARTBEATS, direction = "response" }
-  w:sleep(w.options.failover_s)
-  cut_off(w)
+  local is_granted = answer_last_heartbeat_late(w, leader, delay_s)
+  local expired_by = kit.now() + w.options.failover_s * 1.2
   local lease_end = leader.conversation:lease_end()
   w:sleep(math.max(0, lease_end + 0.01 - kit.now()))
-  local is_on_time = kit.now() < lease_end + delay_s / 4
-  traffic.probe(w, leader, p, w.options.failover_s / 2)
+  local is_on_time = is_granted and kit.now() < lease_end + delay_s / 4
+  traffic.probe(w, leader, p, delay_s)
+  w:sleep(math.max(0, expired_by - kit.now()))
   w:wait(leader.id .. " did not report that its lease had run out", function()
     local heartbeat = leader.conversation.last.heartbeat
     return leader.conversation.is_opaque or heartbeat and heartbeat.body.lease_valid == false
   end)
-  return is_on_time or leader.conversation.is_opaque
+  return not is_on_time and serving.is_checked(leader, serving.begin(leader, p))
 end
 
 -- Starts a process that is no part of the cluster, and returns whether it tried to register.
@@ -70,16 +89,16 @@ return {
     tries_to_register(w, "b9", copy) -- requests.lua checks its store id.
   end },
 
-  { name = "late-response", rule = "lease", about = "Heartbeats are answered late", short = true, run = function(w)
+  { name = "late-response", rule = "lease", about = "A heartbeat is answered late", short = true, run = function(w)
     local p = w:create{ replicas = 3 }
     for _ = 1, ATTEMPTS do
-      if write_after_late_lease(w, p) then
+      if not misses_late_lease(w, p) then
         return
       end
       w:heal()
       w:wait_healthy(p)
     end
-    w.untested = "a write just after the end of a late lease: the machine was too busy"
+    w.untested = "the end of a late lease: the machine was too busy; raise --failover-s"
   end },
 
   { name = "late-write", rule = "lease", about = "The lease runs out during a write", short = true, run = function(w)

@@ -638,7 +638,7 @@ describe("mistaken restores among crashes", function()
 		local sh = Fleet.build(c, { settings = { failover_after_s = 5 },
 			topics = { { name = "jobs", stateless = true, partitions = SHARDS } } }).sh
 		sh.variables = sh.variables .. " VEENA_URL=$N1,$N2,$N3"
-		-- Random kills can follow one shard from worker to worker, and the rule would then pause it for minutes.
+		-- Random kills can follow one shard from worker to worker, and bad_shard would then pause it for minutes.
 		sh:write("liveness.lua", 'return require("shipped.liveness").with{ name = "bad_shard" }')
 		sh:ok("veena --yes policy push liveness.lua")
 		c.log = c.dir .. "/work.log"

@@ -9,7 +9,6 @@ local traffic = require "veena.conformance.traffic"
 
 local HEARTBEATS = "/heartbeat$"
 local ATTEMPTS = 5
-local BEFORE_HEDGE_S = 0.08 -- The libraries repeat an unanswered heartbeat after 0.1 s.
 local START_S = 3 -- A process that has not registered by then is taken to have refused.
 
 -- The followers are cut off too, so that they keep fetching and only the lease stops the leader.
@@ -20,28 +19,33 @@ local function cut_off(w)
 end
 
 -- Delays the response to b's next heartbeat, and then cuts every broker off. The heartbeat's hedged copies are lost,
--- because their leases would end later. Returns true if that response has arrived.
-local function answer_last_heartbeat_late(w, b, delay_s)
+-- because their leases would end later. Returns true if it has granted a lease, and the tester has added no delay.
+local function delay_last_heartbeat(w, b, delay_s)
   local from = kit.now()
-  local heartbeat
+  local deadline = from + w.options.failover_s
+  local heartbeat, is_prompt
+  local polled = from
   b:disturb{ mode = "delay", delay_s = delay_s, only = HEARTBEATS, direction = "response" }
   repeat
     w:sleep(0.02)
     heartbeat = b.conversation:sent("heartbeat", from)[1]
-  until heartbeat or kit.now() > from + w.options.failover_s
-  if heartbeat then
-    b:disturb{ mode = "lose", from = heartbeat.at + BEFORE_HEDGE_S }
-    w:sleep(delay_s + BEFORE_HEDGE_S)
+    is_prompt = kit.now() < polled + delay_s / 4
+    polled = kit.now()
+  until heartbeat or polled > deadline
+  b:disturb{ mode = "lose", direction = "request" }
+  while heartbeat and not heartbeat.status and kit.now() < deadline do
+    w:sleep(0.02)
   end
   cut_off(w)
-  return heartbeat and heartbeat.status == 200
+  return is_prompt and heartbeat and heartbeat.status == 200
 end
 
--- Writes to the leader just after the end of a lease that it received late. Returns true if the tester was too slow.
+-- Writes to the leader just after the end of a lease that it received late, and expects it to report that end.
+-- Returns true if the timing has failed, so that the write shows nothing.
 local function misses_late_lease(w, p)
   local leader = w:assignment(p).leader
-  local delay_s = w.options.failover_s * 0.22 -- This is a little less than the heartbeat's timeout.
-  local is_granted = answer_last_heartbeat_late(w, leader, delay_s)
+  local delay_s = w.options.failover_s * 0.22 -- This is less than the heartbeat's timeout.
+  local is_granted = delay_last_heartbeat(w, leader, delay_s)
   local expired_by = kit.now() + w.options.failover_s * 1.2
   local lease_end = leader.conversation:lease_end()
   w:sleep(math.max(0, lease_end + 0.01 - kit.now()))
@@ -89,7 +93,7 @@ return {
     tries_to_register(w, "b9", copy) -- requests.lua checks its store id.
   end },
 
-  { name = "late-response", rule = "lease", about = "A heartbeat is answered late", short = true, run = function(w)
+  { name = "late-response", rule = "lease", about = "A heartbeat's response is late", short = true, run = function(w)
     local p = w:create{ replicas = 3 }
     for _ = 1, ATTEMPTS do
       if not misses_late_lease(w, p) then

@@ -25,6 +25,8 @@ end
 function sides.live(node, drawn)
 	local self = setmetatable({ node = node, topics = drawn.topics, brokers = new_brokers(node) }, Live)
 	node:patch("/v1/settings", scenario.SETTINGS, 200)
+	-- A timeline keeps a drained member, and a policy may count it, as site_grace does.
+	node:post("/v1/control/drain/pause", { reason = "keep empty members" }, 200)
 	for _, member in ipairs(drawn.members) do self.brokers:add(member) end
 	if next(drawn.push.kinds) then node:put("/v1/policies", drawn.push, 200) end
 	local topics = { table.unpack(drawn.topics) }
